@@ -174,7 +174,9 @@ impl Authenticator {
         {
             return Err(WhyDenied::Ended);
         }
-        authids.check_account(&config.mechanism, user, client).await
+        authids
+            .check_account(&config.mechanism, user, client, AccountCheck::Broker)
+            .await
     }
 
     /// Ends the login of an AUTHID, and returns its user, unless it has ended before. A valid signature is enough,

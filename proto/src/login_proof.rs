@@ -25,6 +25,8 @@ pub struct LoginFacts {
     pub user: Option<BrokerUser>,
     /// The name of the user's account at the time of the login, if the authservice has found one.
     pub account: Option<String>,
+    /// Whether the user came through single sign-on. Version 0.5.0 does not note that.
+    pub is_sign_on: bool,
     /// The address of the client.
     pub client: IpAddr,
     /// When the user authenticated, for example with a password. Proofs that replace an earlier one have the
@@ -90,6 +92,7 @@ impl LoginProof {
         let LoginFacts {
             user,
             account,
+            is_sign_on,
             client,
             first,
             issued,
@@ -114,6 +117,9 @@ impl LoginProof {
         if let Some(account) = account {
             claims = claims.text_claim(ACCOUNT.to_owned(), Value::Text(account.clone()));
         }
+        if *is_sign_on {
+            claims = claims.text_claim(SIGN_ON.to_owned(), Value::Bool(true));
+        }
         claims.build().to_vec().unwrap_or_default()
     }
 
@@ -137,6 +143,7 @@ impl LoginProof {
                 account: claim(&claims, ACCOUNT)
                     .and_then(Value::as_text)
                     .map(str::to_owned),
+                is_sign_on: claim(&claims, SIGN_ON).is_some(),
                 client,
                 first: milliseconds(&Timestamp::WholeSeconds(first))?,
                 issued: milliseconds(claims.issued_at.as_ref()?)?,
@@ -173,6 +180,7 @@ pub const MAX_SKEW: u64 = 120_000;
 /// The time of the authentication, as in OpenID Connect.
 const FIRST: &str = "auth_time";
 const ACCOUNT: &str = "acct";
+const SIGN_ON: &str = "sso";
 /// The address of the client.
 const CLIENT: &str = "ip";
 /// The digest of the secret.
@@ -193,6 +201,7 @@ mod tests {
             login: LoginFacts {
                 user: user.map(|user| BrokerUser::parse(user).unwrap()),
                 account: user.map(|_| "alice".to_owned()),
+                is_sign_on: false,
                 client: client.parse().unwrap(),
                 first: 1_795_332_600_000,
                 issued: 1_795_332_605_000,

@@ -266,7 +266,17 @@ fn check_group(site: &LabSite, user: &User<'_>) {
         "is not in the group desktops",
         true,
     );
-    site.script(SECOND, "usermod --append --groups desktops alice");
+    let join = "usermod --append --groups desktops alice";
+    site.script(SECOND, join);
+    sign_on_anew(user, "");
+    user.does("see('Courses')");
+    site.script(SECOND, "gpasswd --delete alice desktops");
+    wait_until(|| {
+        user.does(&format!("visit('{PAGE}')"));
+        let refusals = site.logged(SECOND, &["has left the groups of single sign-on"]);
+        Progress::when(!refusals.is_empty(), String::new)
+    });
+    site.script(SECOND, join);
 }
 
 /// Signs alice on at this page, without a session at the provider. With one, LemonLDAP::NG's pages would depend on its age.

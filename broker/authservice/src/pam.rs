@@ -80,12 +80,14 @@ pub fn ask(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>)
     let has_no_password = question.password.is_empty();
     match question.account_check {
         AccountCheck::Unspecified if has_no_password => PamVerdict::Refused.into(),
-        AccountCheck::Broker | AccountCheck::Sshd if shadow::is_closed(&question.user) => {
+        AccountCheck::Broker | AccountCheck::Sshd | AccountCheck::SignOn
+            if shadow::is_closed(&question.user) =>
+        {
             let user = &question.user;
             info!(%user, "the account has expired, or its password is locked; if that is only unused, run: usermod -p '*' USER");
             PamRefusal::AccountClosed.into()
         }
-        AccountCheck::Broker | AccountCheck::Sshd => attempt(
+        AccountCheck::Broker | AccountCheck::Sshd | AccountCheck::SignOn => attempt(
             options,
             question,
             &Answers::new(question, None),
@@ -210,7 +212,7 @@ fn converse(
     let conversation = prompts.into_conversation();
     let service = match question.account_check {
         AccountCheck::Sshd => "sshd",
-        AccountCheck::Unspecified | AccountCheck::Broker => &options.service,
+        AccountCheck::Unspecified | AccountCheck::Broker | AccountCheck::SignOn => &options.service,
     };
     let mut transaction = TransactionBuilder::new_with_service(service)
         .username(&question.user)

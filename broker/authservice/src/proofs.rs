@@ -76,6 +76,7 @@ impl Proofs {
         let user = BrokerUser::parse(user).map_err(|_invalid| Refusal::User)?;
         let mut requested = LoginProof::from_claims(&request.claims).ok_or(Refusal::Malformed)?;
         requested.login.account = account;
+        requested.login.is_sign_on = request.basis() == v1::ProofBasis::SignOn;
         let now = self.now();
         let login_time = match begun {
             LoginStart::Ago(time) => now.saturating_sub(runtime::milliseconds(time)),
@@ -99,6 +100,7 @@ impl Proofs {
         let mut requested = LoginProof::from_claims(&request.claims).ok_or(Refusal::Malformed)?;
         requested.audience = previous.audience;
         requested.login.account = previous.login.account;
+        requested.login.is_sign_on = previous.login.is_sign_on;
         let login_time = previous.login.first;
         self.sign(&self.granted(requested, previous.login.user, login_time, now))
     }
@@ -183,6 +185,7 @@ mod tests {
             login: LoginFacts {
                 user: Some(proto::BrokerUser::parse("root").unwrap()),
                 account: Some("root".to_owned()),
+                is_sign_on: false,
                 client: "10.77.0.20".parse().unwrap(),
                 first: 5_000_000,
                 issued: 5_000_000,

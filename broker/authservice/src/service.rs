@@ -25,7 +25,7 @@ use crate::gateway::{Gateway, Right};
 use crate::peer;
 use crate::proofs::{LoginStart, Proofs, Refusal};
 use crate::refusals::{Refusals, account_of};
-use crate::sign_on::SignOn;
+use crate::sign_on::{self, SignOn};
 use crate::socket::Socket;
 use crate::waiting_logins::{WaitingLogin, WaitingLogins};
 use crate::xpra::{self, XpraSessions};
@@ -201,6 +201,13 @@ impl Service {
             .ask_pam(&question, message, person, client_stream)
             .await?;
         let verdict = from_pam.verdict;
+        let is_open = matches!(verdict, PamVerdict::Granted | PamVerdict::PasswordExpired);
+        if question.account_check == AccountCheck::SignOn
+            && is_open
+            && let Err(verdict) = sign_on::check_group(&question.user).await
+        {
+            return Some(verdict.into());
+        }
         if question.account_check != AccountCheck::Unspecified {
             return Some(from_pam);
         }

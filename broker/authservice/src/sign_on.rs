@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::pam::PamOptions;
+pub(crate) use account::check_group;
 use outcomes::Outcomes;
 
 /// Runs `x2gobroker-oidc`. The settings are read for each request.

@@ -69,6 +69,7 @@ impl Farm {
         let claims = LoginProof {
             login: LoginFacts {
                 account: None,
+                is_sign_on: false,
                 user: None,
                 client,
                 first: now,

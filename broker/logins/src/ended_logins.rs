@@ -229,6 +229,7 @@ mod tests {
         LoginFacts {
             user: Some(BrokerUser::parse(typed).unwrap()),
             account: Some(account.to_owned()),
+            is_sign_on: false,
             client: [10, 0, 0, 1].into(),
             first,
             issued: first,

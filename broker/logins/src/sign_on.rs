@@ -5,4 +5,4 @@ pub mod helper;
 mod settings;
 
 pub use attempt::SignOnAttempt;
-pub use settings::{SETTINGS_FILE, SignOnSettings};
+pub use settings::{ClaimLookup, SETTINGS_FILE, SignOnSettings};

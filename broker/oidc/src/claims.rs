@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use logins::sign_on::SignOnSettings;
+use logins::sign_on::{ClaimLookup, SignOnSettings};
 use proto::v1::{SignOnAnswer, SignOnResult};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -39,27 +39,48 @@ impl Claims {
             .map(|flag| flag == true || flag == "true")
     }
 
+    /// Returns whether [`Self::unmet_requirement`] would look at UserInfo.
+    pub(crate) fn lacks_required(&self, settings: &SignOnSettings) -> bool {
+        let mut claims = settings.required_claims().into_keys();
+        claims.any(|claim| is_extended(settings, claim) && nested(&self.0, claim).is_none())
+    }
+
     /// Returns the refusal of an ID token that lacks what the site requires.
-    pub(crate) fn unmet_requirement(&self, settings: &SignOnSettings) -> Option<SignOnAnswer> {
+    pub(crate) fn unmet_requirement(
+        &self,
+        user_info: Option<&Self>,
+        settings: &SignOnSettings,
+    ) -> Option<SignOnAnswer> {
         if let Err(error) = self.check_acr(&settings.acr) {
             return Some(SignOnAnswer::refusal(SignOnResult::TooWeak, error));
         }
-        let (claim, values) = settings
-            .required_claims()
-            .into_iter()
-            .find(|(claim, values)| !self.get(claim).is_some_and(|found| has_any(found, values)))?;
-        let result = match claim {
-            "acr" | "amr" => SignOnResult::TooWeak,
-            _ => SignOnResult::AccountRefused,
-        };
-        let found = self
-            .get(claim)
-            .map_or_else(|| "no such claim".to_owned(), Value::to_string);
-        let reason = format!(
-            "the ID token needs {claim}={}, but has {found}",
-            values.join(" or ")
-        );
-        Some(SignOnAnswer::refusal(result, reason))
+        let mut required = settings.required_claims().into_iter();
+        required.find_map(|(claim, values)| {
+            let is_extended = is_extended(settings, claim);
+            let (source, found) = match nested(&self.0, claim) {
+                _ if !is_extended => ("the ID token", self.get(claim)),
+                Some(found) => ("the ID token", Some(found)),
+                None => (
+                    "the ID token or UserInfo",
+                    user_info.and_then(|it| nested(&it.0, claim)),
+                ),
+            };
+            // CILogon joins the values.
+            let separator = (is_extended && claim == "affiliation").then_some(';');
+            if found.is_some_and(|found| has_any(found, &values, separator)) {
+                return None;
+            }
+            let result = match claim {
+                "acr" | "amr" => SignOnResult::TooWeak,
+                _ => SignOnResult::AccountRefused,
+            };
+            let found = found.map_or_else(|| "no such claim".to_owned(), Value::to_string);
+            let reason = format!(
+                "{source} needs {claim}={}, but has {found}",
+                values.join(" or ")
+            );
+            Some(SignOnAnswer::refusal(result, reason))
+        })
     }
 
     /// A provider may ignore the `acr_values` in the request, so only its answer counts.
@@ -74,11 +95,31 @@ impl Claims {
     }
 }
 
-fn has_any(found: &Value, wanted: &[&str]) -> bool {
+fn is_extended(settings: &SignOnSettings, claim: &str) -> bool {
+    !settings.claim_lookup.is_literal() && !ClaimLookup::widest_for(claim).is_literal()
+}
+
+/// Follows the dots in a path. Names can have dots, too, so the longest one that exists wins.
+fn nested<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    if let Some(value) = object.get(path) {
+        return Some(value).filter(|value| !value.is_null());
+    }
+    let mut splits = path.rmatch_indices('.').filter_map(|(dot, _)| {
+        let (name, rest) = path.split_at(dot);
+        Some((object.get(name)?, rest.strip_prefix('.')?))
+    });
+    let (inner, rest) = splits.next()?;
+    nested(inner.as_object()?, rest)
+}
+
+fn has_any(found: &Value, wanted: &[&str], separator: Option<char>) -> bool {
     match found {
-        Value::String(text) => wanted.contains(&text.as_str()),
+        Value::String(text) => {
+            let mut parts = text.split(|c| Some(c) == separator);
+            wanted.contains(&text.as_str()) || parts.any(|part| wanted.contains(&part))
+        }
         Value::Bool(_) | Value::Number(_) => wanted.contains(&found.to_string().as_str()),
-        Value::Array(list) => list.iter().any(|entry| has_any(entry, wanted)),
+        Value::Array(list) => list.iter().any(|entry| has_any(entry, wanted, separator)),
         Value::Null | Value::Object(_) => false,
     }
 }

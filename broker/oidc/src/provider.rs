@@ -36,6 +36,7 @@ struct Metadata {
     token_endpoint: String,
     jwks_uri: String,
     userinfo_endpoint: Option<String>,
+    id_token_signing_alg_values_supported: Option<Vec<String>>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
     authorization_response_iss_parameter_supported: Option<bool>,
 }
@@ -78,13 +79,28 @@ impl<'a> Provider<'a> {
         discovery.await.map_err(SignOnAnswer::unavailable)
     }
 
-    /// Checks that tokens could be verified, and returns where a sign-on begins.
+    /// Checks that tokens could be verified, and returns where a sign-on begins. A reason in that answer is a warning.
     pub(crate) async fn check(&self) -> Result<SignOnAnswer> {
         let keys: KeySet = self.get(&self.metadata.jwks_uri, None).await?;
         if keys.signing_keys(None).next().is_none() {
-            return Err(SignOnAnswer::unavailable(
-                "the provider publishes no key for signatures",
-            ));
+            return Err(SignOnAnswer::unavailable(format!(
+                "the provider publishes no key for signatures that can be checked; {CHOOSE_ALGORITHM}"
+            )));
+        }
+        // Only a warning, because the discovery document may be wrong.
+        let algorithms = self.metadata.id_token_signing_alg_values_supported.iter();
+        let algorithms = Vec::from_iter(
+            algorithms
+                .flatten()
+                .map(String::as_str)
+                .take(MAX_ALGORITHMS),
+        );
+        let mut reason = String::new();
+        if !algorithms.is_empty() && !algorithms.iter().any(|name| token::is_supported(name)) {
+            let names = runtime::log_name(&algorithms.join(", "));
+            reason = format!(
+                "the provider offers only signatures that can't be checked ({names}); {CHOOSE_ALGORITHM}"
+            );
         }
         let endpoint = &self.metadata.token_endpoint;
         if origin_of(endpoint).ok() != origin_of(&self.settings.issuer).ok() {
@@ -96,6 +112,7 @@ impl<'a> Provider<'a> {
         }
         Ok(SignOnAnswer {
             result: SignOnResult::Accepted.into(),
+            reason,
             authorization_url: self.authorization_url(),
             clock_difference_seconds: self.clock_difference_seconds,
             ..SignOnAnswer::default()
@@ -120,15 +137,23 @@ impl<'a> Provider<'a> {
         if token.text("nonce") != Some(&attempt.nonce()) {
             return Err(invalid("the ID token is not valid: it has another nonce"));
         }
-        let name = self.name_of(&token, &tokens.access_token).await;
-        match token.unmet_requirement(settings) {
-            Some(refusal) => Err(SignOnAnswer {
-                name: name?,
-                ..refusal
-            }),
+        let user_info = self.user_info(&token, &tokens.access_token).await;
+        let user_info = user_info.map_err(affecting_all)?;
+        // Whether the name counts must not depend on the other claims that are needed.
+        let for_name = user_info
+            .iter()
+            .filter(|_| !token.suffice_for(&settings.claim));
+        let name = name_in(
+            &Vec::from_iter(iter::once(&token).chain(for_name)),
+            &settings.claim,
+        )
+        .map_err(|error| SignOnAnswer::refusal(SignOnResult::NoName, error))?
+        .to_owned();
+        match token.unmet_requirement(user_info.as_ref(), settings) {
+            Some(refusal) => Err(SignOnAnswer { name, ..refusal }),
             None => Ok(SignOnAnswer {
                 result: SignOnResult::Accepted.into(),
-                name: name?,
+                name,
                 ..SignOnAnswer::default()
             }),
         }
@@ -143,17 +168,6 @@ impl<'a> Provider<'a> {
                 "the ID token is not valid: {error} (the clocks differ by {seconds} s)"
             ))
         })
-    }
-
-    async fn name_of(&self, token: &Claims, access_token: &str) -> Result<String> {
-        let user_info = self
-            .user_info(token, access_token)
-            .await
-            .map_err(affecting_all)?;
-        let sources = Vec::from_iter(iter::once(token).chain(&user_info));
-        name_in(&sources, &self.settings.claim)
-            .map(str::to_owned)
-            .map_err(|error| SignOnAnswer::refusal(SignOnResult::NoName, error))
     }
 
     fn authorization_url(&self) -> String {
@@ -231,7 +245,9 @@ impl<'a> Provider<'a> {
     /// Returns None if the token is enough, or if the provider has no such endpoint.
     async fn user_info(&self, token: &Claims, access_token: &str) -> Result<Option<Claims>> {
         let url = self.metadata.userinfo_endpoint.as_ref();
-        let Some(url) = url.filter(|_| !token.suffice_for(&self.settings.claim)) else {
+        let is_needed =
+            !token.suffice_for(&self.settings.claim) || token.lacks_required(self.settings);
+        let Some(url) = url.filter(|_| is_needed) else {
             return Ok(None);
         };
         let claims: Claims = self
@@ -295,3 +311,7 @@ fn clock_difference(headers: &HeaderMap) -> Option<u64> {
     let now = Clock::system().since_epoch().as_secs();
     Some(now.abs_diff(now.clamp(earliest, earliest.saturating_add(age))))
 }
+
+const CHOOSE_ALGORITHM: &str = "at the provider, choose RS256 or ES256";
+/// More than are registered.
+const MAX_ALGORITHMS: usize = 50;

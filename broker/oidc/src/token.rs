@@ -4,8 +4,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
-use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode, decode_header};
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Validation, decode, decode_header};
 use logins::sign_on::SignOnSettings;
 use runtime::Clock;
 use serde::Deserialize;
@@ -40,11 +40,20 @@ impl KeySet {
 
 /// Some providers put a zero before the modulus, see section 6.3.1.1 of RFC 7518.
 fn decoding_key(mut key: Jwk) -> Option<DecodingKey> {
+    if matches!(&key.algorithm, AlgorithmParameters::EllipticCurve(it) if it.curve == EllipticCurve::P521)
+    {
+        return None;
+    }
     if let AlgorithmParameters::RSA(rsa) = &mut key.algorithm {
         let bytes = URL_SAFE_NO_PAD.decode(&rsa.n).ok()?.into_iter();
         rsa.n = URL_SAFE_NO_PAD.encode(Vec::from_iter(bytes.skip_while(|byte| *byte == 0)));
     }
     DecodingKey::from_jwk(&key).ok()
+}
+
+pub(crate) fn is_supported(algorithm: &str) -> bool {
+    let algorithm = algorithm.parse::<Algorithm>();
+    algorithm.is_ok_and(|it| it.family() != AlgorithmFamily::Hmac)
 }
 
 /// Returns the claims of a token that the provider has just issued to this client. The caller must compare its nonce.

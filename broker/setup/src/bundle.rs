@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker::config::files_below;
+use logins::sign_on::{SETTINGS_FILE, SignOnSettings};
 use nix::unistd::{Gid, Group, geteuid};
 use proto::PamPolicy;
 use provision::{Content, Host};
@@ -116,8 +117,13 @@ impl Bundle {
         file.map_or(Ok(Vec::new()), File::content)
     }
 
-    pub(crate) fn to_line(&self) -> Result<String> {
-        let line = serde_json::to_string(self).context("a file name is not UTF-8")? + "\n";
+    pub(crate) fn into_line(mut self) -> Result<String> {
+        let sign_on = self.content_of(SETTINGS_FILE.as_ref())?;
+        let sign_on = SignOnSettings::parse(&String::from_utf8_lossy(&sign_on));
+        if sign_on.is_ok_and(|settings| settings.is_some_and(|it| !it.claim_lookup.is_literal())) {
+            self.version = WITH_CLAIM_LOOKUP;
+        }
+        let line = serde_json::to_string(&self).context("a file name is not UTF-8")? + "\n";
         ensure!(
             line.len() <= MAX_BYTES,
             "the files are larger than {} MB",
@@ -137,7 +143,7 @@ impl Bundle {
             bail!("the input is incomplete, or from a later version of x2gobroker-setup");
         };
         ensure!(
-            bundle.version == VERSION,
+            (VERSION..=WITH_CLAIM_LOOKUP).contains(&bundle.version),
             "the other broker has a later version; update this one"
         );
         for File { path, .. } in &bundle.files {
@@ -203,5 +209,7 @@ pub(crate) fn ensure_only_root_writes(path: &Path) -> Result<()> {
 }
 
 const VERSION: u32 = 1;
+/// Version 0.5.0 refuses such a bundle. Otherwise, it would install settings for sign-on that it can't read.
+const WITH_CLAIM_LOOKUP: u32 = 2;
 const START: &str = "{\"x2gobroker-setup\":";
 pub(crate) const MAX_BYTES: usize = 64 << 20;

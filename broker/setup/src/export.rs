@@ -59,7 +59,7 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
         }
     }
     io::stdout()
-        .write_all(bundle.to_line()?.as_bytes())
+        .write_all(bundle.into_line()?.as_bytes())
         .context("standard output")
 }
 

@@ -17,7 +17,7 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
     let bundle = export::collect(host, &options.run)
         .await
         .context(UNCHANGED)?
-        .to_line()?;
+        .into_line()?;
     let mut command = vec![SETUP_PROGRAM, "--from", "-", "--pushed"];
     command.extend(options.overwrite.then_some("--overwrite"));
     command.extend(

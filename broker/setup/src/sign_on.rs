@@ -9,14 +9,14 @@ use anyhow::{Context as _, Result, bail, ensure};
 use broker::cli::terminal::print;
 use broker::config::Config;
 use clap::Args;
-use logins::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
+use logins::sign_on::{ClaimLookup, SETTINGS_FILE, SignOnSettings, helper};
 use provision::{Change, Executor, FileFacts, Host, Plan, RunOptions};
 use runtime::files::{PRIVATE, directory_of};
 
 use crate::bundle::{Bundle, File, ensure_only_root_writes};
 use crate::edit;
 use crate::facts::{configuration, origin};
-use crate::output::PROGRAM;
+use crate::output::{PROGRAM, warn};
 
 #[derive(Debug, Args)]
 pub(crate) struct SignOnOptions {
@@ -41,8 +41,9 @@ pub(crate) struct SignOnOptions {
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
 
-    /// Refuse ID tokens in which this claim neither is nor lists this value, such as hd=example.org or amr=mfa. Repeat the
-    /// option for more claims. Values of the same claim are alternatives.
+    /// Refuse users whose claim neither is nor lists this value, such as groups=staff or amr=mfa. Dots lead into nested
+    /// claims. Except for acr and amr, a claim that the ID token lacks is taken from UserInfo. Repeat the option for more
+    /// claims. Values of the same claim are alternatives.
     #[arg(long, value_name = "CLAIM=VALUE")]
     require: Vec<String>,
 
@@ -126,7 +127,7 @@ impl SignOnOptions {
         let mut plan = Plan::default();
         let Some(settings) = settings else {
             plan.apply(
-                edit::set_in_file(config, KEY, "no")?.into_iter().chain([Change::write(SETTINGS_FILE, TURNED_OFF, PRIVATE)]),
+                edit::set_in_file(config, &[(KEY, "no")])?.into_iter().chain([Change::write(SETTINGS_FILE, TURNED_OFF, PRIVATE)]),
                 format!("Single sign-on is off. Delete the client at the provider, so that copies of its secret are useless\n{NEXT_STEP}"),
             );
             return Ok(plan);
@@ -149,7 +150,7 @@ impl SignOnOptions {
         plan.apply(
             [write]
                 .into_iter()
-                .chain(edit::set_in_file(config, KEY, mode)?),
+                .chain(edit::set_in_file(config, &[(KEY, mode)])?),
             report,
         );
         Ok(plan)
@@ -169,8 +170,12 @@ impl SignOnOptions {
             "Register this redirect URI at the provider:\n  {}\n",
             settings.redirect_uri()
         ))?;
-        if let Some(problem) = helper::problem_in(&helper::run(&settings, None).await) {
+        let answer = helper::run(&settings, None).await;
+        if let Some(problem) = helper::problem_in(&answer) {
             bail!(problem.text);
+        }
+        if !answer.reason.is_empty() {
+            warn(runtime::printable(&answer.reason));
         }
         settings.client_secret = read_secret().context("the client secret can't be read")?;
         checks::secret(&mut settings).await?;
@@ -228,6 +233,11 @@ impl SignOnOptions {
             .as_deref()
             .unwrap_or_default()
             .trim_end_matches('/');
+        let claims = self
+            .require
+            .iter()
+            .filter_map(|rule| rule.split('=').next());
+        let mut lookups = claims.map(ClaimLookup::widest_for);
         Ok(SignOnSettings {
             issuer: self
                 .issuer
@@ -246,6 +256,7 @@ impl SignOnOptions {
             group: self.group.clone(),
             require: self.require.clone(),
             secret_in_form: false,
+            claim_lookup: lookups.find(|it| !it.is_literal()).unwrap_or_default(),
             lowercase: self.lowercase,
             scope: self.scope.clone(),
             acr: self.acr.clone(),

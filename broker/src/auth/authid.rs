@@ -67,6 +67,7 @@ pub fn begin(
     let owner = chain::owner(user, client);
     Ok(Facts {
         account: None,
+        is_sign_on: false,
         user: user.cloned(),
         client,
         first: whole_seconds(now),

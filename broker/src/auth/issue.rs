@@ -79,7 +79,12 @@ impl AuthIds {
             return Err(WhyDenied::Ended);
         }
         if let Some(user) = attempt.user {
-            Box::pin(self.check_account(&config.mechanism, user, client)).await?;
+            let how = if facts.is_sign_on {
+                AccountCheck::SignOn
+            } else {
+                AccountCheck::Broker
+            };
+            Box::pin(self.check_account(&config.mechanism, user, client, how)).await?;
         }
         let keep_authid = |proof| Issued {
             authid: Some(sent.clone()),
@@ -119,13 +124,10 @@ impl AuthIds {
         mechanism: &Mechanism,
         user: &BrokerUser,
         client: IpAddr,
+        how: AccountCheck,
     ) -> Result<(), WhyDenied> {
         match mechanism {
-            Mechanism::Pam => {
-                self.accounts
-                    .check(user, client, AccountCheck::Broker)
-                    .await
-            }
+            Mechanism::Pam => self.accounts.check(user, client, how).await,
             // Each request of a local peer is checked, also without an AUTHID. The others know no accounts.
             Mechanism::LocalPeer | Mechanism::None | Mechanism::HttpsGet(_) => Ok(()),
         }

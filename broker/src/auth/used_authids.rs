@@ -207,6 +207,7 @@ mod tests {
         Facts {
             user: None,
             account: None,
+            is_sign_on: false,
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
             first: issued,
             issued,

@@ -235,6 +235,22 @@ fn refusal_tells_a_broker_that_is_ahead_from_a_conflict() {
 }
 
 #[test]
+fn settings_for_sign_on_that_an_older_broker_can_not_read_come_in_a_bundle_that_it_refuses() {
+    let site = LoopbackSite::create();
+    let [first, second, _third] = &three_brokers(&site);
+    for (lines, version) in [
+        ("require = ['groups=x']", 1),
+        ("claim-lookup = 'extended'", 2),
+    ] {
+        let bundle = first.run(&format!(
+            "echo \"{PROVIDER}\n{lines}\" | install -m 600 /dev/stdin {SIGN_ON}; {PUSH}; x2gobroker-setup --export"
+        ));
+        assert!(bundle.contains(&format!("{{\"x2gobroker-setup\":{version},")));
+        assert!(second.run(&format!("cat {SIGN_ON}")).contains(lines));
+    }
+}
+
+#[test]
 fn daemon_gets_revisions_but_no_digest_of_a_secret() {
     let site = LoopbackSite::create();
     let hosts = three_brokers(&site);

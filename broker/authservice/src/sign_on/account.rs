@@ -4,7 +4,7 @@ use std::ffi::CString;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use logins::sign_on::SignOnSettings;
+use logins::sign_on::{SETTINGS_FILE, SignOnSettings};
 use nix::unistd::{User, getgrouplist};
 use proto::v1::{SignOnAnswer, SignOnResult};
 use proto::{PamAnswer, PamVerdict, Username, controls_display, split_domain};
@@ -110,6 +110,25 @@ pub(super) async fn admit<F: Future<Output = Option<PamAnswer>>>(
             SignOnResult::Unavailable,
             "PAM can't check the account",
         ),
+    }
+}
+
+/// Fails if a user who has signed on earlier is no longer in any of the admitted groups.
+pub(crate) async fn check_group(user: &str) -> Result<(), PamVerdict> {
+    let name = user.to_owned();
+    let is_admitted = spawn_blocking(move || -> Result<bool> {
+        let settings = SignOnSettings::load(SETTINGS_FILE.as_ref())?;
+        let groups = settings.map(|it| it.group).unwrap_or_default();
+        Ok(groups.is_empty() || look_up(&name, &groups)?.is_member)
+    });
+    match timeout(LOOKUP_TIMEOUT, is_admitted).await {
+        Ok(Ok(Ok(true))) => Ok(()),
+        Ok(Ok(Ok(false))) => {
+            let user = runtime::log_name(user);
+            tracing::info!(%user, "the account has left the groups of single sign-on");
+            Err(PamVerdict::Refused)
+        }
+        _ => Err(PamVerdict::Unavailable),
     }
 }
 

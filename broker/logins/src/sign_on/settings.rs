@@ -47,6 +47,34 @@ pub struct SignOnSettings {
     /// Use `client_secret_post`, even if the provider offers `client_secret_basic`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub secret_in_form: bool,
+    /// Version 0.5.0 refuses a file with this key.
+    #[serde(skip_serializing_if = "ClaimLookup::is_literal")]
+    pub claim_lookup: ClaimLookup,
+}
+
+/// Where the claims of `require` are looked for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ClaimLookup {
+    /// At the top level of the ID token.
+    #[default]
+    Literal,
+    /// Also in nested objects, in UserInfo, and in CILogon's list. `acr` and `amr` stay literal.
+    Extended,
+}
+
+impl ClaimLookup {
+    /// Returns the lookup that new settings need for this claim.
+    pub fn widest_for(claim: &str) -> Self {
+        match claim {
+            "acr" | "amr" => Self::Literal,
+            _ => Self::Extended,
+        }
+    }
+
+    pub fn is_literal(&self) -> bool {
+        *self == Self::Literal
+    }
 }
 
 impl SignOnSettings {
@@ -133,7 +161,7 @@ impl SignOnSettings {
         Ok(())
     }
 
-    /// Returns the accepted values of each claim that an ID token must have.
+    /// Returns the accepted values of each claim that a user must have.
     pub fn required_claims(&self) -> BTreeMap<&str, Vec<&str>> {
         let mut claims = BTreeMap::<_, Vec<_>>::new();
         for rule in &self.require {
@@ -173,7 +201,7 @@ impl SignOnSettings {
     pub fn check_factors(&self, factors: &[PamFactor]) -> Result<()> {
         match factors.first() {
             Some(PamFactor { module, .. }) if !self.replaces_factors() => bail!(
-                "passwords need a second factor ({module}), which single sign-on would skip; run x2gobroker-setup \
+                "passwords need a second factor ({module}), which single sign-on would skip; run x2gobrokerctl \
                  sign-on with --acr or --waive-second-factor"
             ),
             _ => Ok(()),
@@ -198,6 +226,7 @@ impl SignOnSettings {
             group,
             require,
             secret_in_form: _,
+            claim_lookup,
         } = self;
         // Brokers of different versions compare this text.
         let mut text = format!(
@@ -205,6 +234,9 @@ impl SignOnSettings {
         );
         if !group.is_empty() || !require.is_empty() {
             text += &format!(" {group:?} {require:?}");
+        }
+        if !claim_lookup.is_literal() {
+            text += " extended";
         }
         hex(&sha256::<8>(text.as_bytes()))
     }

@@ -1,5 +1,6 @@
 //! The habits of well-known providers, according to their documentation and to public reports.
 
+use logins::sign_on::ClaimLookup;
 use proto::v1::SignOnResult::{
     self, Accepted, AccountRefused, ClientRefused, Invalid, NoName, TooWeak, Unavailable,
 };
@@ -193,3 +194,151 @@ async fn only_failures_that_no_stranger_can_cause_count_against_the_site() {
 }
 
 const DISCOVERY: &str = "/.well-known/openid-configuration";
+
+#[tokio::test]
+async fn required_claim_is_found_where_providers_send_it() {
+    // The rule, further claims of the ID token and of UserInfo, and whether a literal and an extended lookup admit the user.
+    for (rule, token, user_info, expected) in [
+        (
+            "groups=x",
+            json!({"groups": ["x"]}),
+            json!({"groups": []}),
+            [true, true],
+        ),
+        (
+            "groups=x",
+            json!({}),
+            json!({"groups": ["w", "x"]}),
+            [false, true],
+        ),
+        (
+            "groups=x",
+            json!({}),
+            json!({"groups": ["w"]}),
+            [false, false],
+        ),
+        (
+            "groups=x",
+            json!({"groups": []}),
+            json!({"groups": ["x"]}),
+            [false, false],
+        ),
+        (
+            "groups=x",
+            json!({}),
+            json!({"groups": ["x"], "sub": "18"}),
+            [false, false],
+        ),
+        (
+            "realm.roles=x",
+            json!({"realm": {"roles": ["x"]}}),
+            json!({}),
+            [false, true],
+        ),
+        (
+            "realm.roles=x",
+            json!({}),
+            json!({"realm": {"roles": ["x"]}}),
+            [false, true],
+        ),
+        (
+            "realm.roles=x",
+            json!({"realm": {"roles": []}}),
+            json!({"realm.roles": "x"}),
+            [false, false],
+        ),
+        (
+            "a.b=x",
+            json!({"a.b": "w", "a": {"b": "x"}}),
+            json!({}),
+            [false, false],
+        ),
+        (
+            "a.b=x",
+            json!({"a.b": "x", "a": {"b": "w"}}),
+            json!({}),
+            [true, true],
+        ),
+        (
+            "of.x2go.org.roles=x",
+            json!({"of": {"x2go.org": {"roles": "x"}}}),
+            json!({}),
+            [false, true],
+        ),
+        (
+            "affiliation=x",
+            json!({"affiliation": "w;x"}),
+            json!({}),
+            [false, true],
+        ),
+        (
+            "affiliation=x",
+            json!({"affiliation": "w;xx"}),
+            json!({}),
+            [false, false],
+        ),
+        ("name=x", json!({"name": "w;x"}), json!({}), [false, false]),
+        (
+            "amr=mfa",
+            json!({}),
+            json!({"amr": ["mfa"]}),
+            [false, false],
+        ),
+        ("acr=2", json!({}), json!({"acr": "2"}), [false, false]),
+    ] {
+        for (lookup, expected) in [ClaimLookup::Literal, ClaimLookup::Extended]
+            .into_iter()
+            .zip(expected)
+        {
+            let answer = run(&MockProvider::start().await, |scenario: &mut Scenario| {
+                scenario.settings.require = vec![rule.to_owned()];
+                scenario.settings.claim_lookup = lookup;
+                scenario.claims["preferred_username"] = json!("alice");
+                for (all, more) in [
+                    (&mut scenario.claims, &token),
+                    (&mut scenario.user_info, &user_info),
+                ] {
+                    all.as_object_mut()
+                        .unwrap()
+                        .extend(more.as_object().unwrap().clone());
+                }
+            })
+            .await;
+            assert_eq!(
+                answer.is_accepted(),
+                expected,
+                "{rule} {lookup:?} {token} {user_info}: {answer:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn check_names_signatures_that_are_not_supported() {
+    let cases: [(&str, bool, Change); 3] = [
+        ("", true, |it| {
+            it.metadata[ALGORITHMS] = json!(["ES512", "RS256"]);
+        }),
+        ("ES512, HS256", true, |it| {
+            it.metadata[ALGORITHMS] = json!(["ES512", "HS256"]);
+        }),
+        ("choose RS256", false, |it| {
+            it.keys = vec![ecdsa_key()];
+            it.keys[0]["crv"] = json!("P-521");
+        }),
+    ];
+    for (expected, is_accepted, change) in cases {
+        let answer = run(&MockProvider::start().await, |scenario: &mut Scenario| {
+            scenario.callback = None;
+            change(scenario);
+        })
+        .await;
+        assert_eq!(answer.is_accepted(), is_accepted, "{answer:?}");
+        assert!(
+            answer.reason.contains(expected) && answer.reason.is_empty() == expected.is_empty(),
+            "{answer:?}"
+        );
+    }
+}
+
+const ALGORITHMS: &str = "id_token_signing_alg_values_supported";

@@ -46,7 +46,7 @@ impl Brokers {
             self.source.path(),
             Vec::new(),
         )?
-        .to_line()
+        .into_line()
     }
 
     fn differences(&self) -> Differences {
@@ -282,7 +282,7 @@ fn damaged_input_is_refused() {
     for (input, expected) in [
         (String::new(), "is not from"),
         (line[..line.len() - 9].to_owned(), "is incomplete"),
-        (line.replacen(":1,", ":2,", 1), "a later version"),
+        (line.replacen(":1,", ":3,", 1), "a later version"),
         (
             line.replace(&key, "/etc/x2go/pki/broker/leaf.key"),
             "can't be copied",
