@@ -109,6 +109,8 @@ pub struct Config {
     pub operators: Option<OperatorsConfig>,
     pub brokers: Vec<NamedBroker>,
     pub audit: AuditTarget,
+    /// Zero if the history is not stored.
+    pub keep_history: Duration,
     pub gateway: GatewayConfig,
     /// The users that these settings name.
     pub names: Arc<[NamesOfKey]>,
@@ -169,6 +171,7 @@ impl Config {
             ("[status]", self.status != new.status),
             ("[operators]", self.operators != new.operators),
             ("audit-log", self.audit != new.audit),
+            ("keep-history", self.keep_history != new.keep_history),
             ("X2GOBROKER_AUTHSERVICE_SOCKET", authservice),
         ];
         differing
@@ -214,6 +217,7 @@ impl Config {
             operators: OperatorsConfig::build(raw, http.https.is_some()),
             brokers: brokers::named(raw),
             audit: raw.parse("global", "audit-log", audit_target),
+            keep_history: raw.seconds("global", "keep-history", 0..=366 * 86_400),
             gateway: GatewayConfig::build(raw),
             names: names::names(raw),
             process,

@@ -1,7 +1,6 @@
 //! What operators see of the farm, for the metrics, the operator page, and `x2gobrokerctl` through a
 //! gRPC service.
 
-mod attempts;
 pub(crate) mod capacity;
 mod check_login;
 pub(crate) mod comparison;
@@ -47,7 +46,6 @@ use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::telemetry::audit::{Field, Record};
-pub(crate) use attempts::keep_resolving_names;
 pub(crate) use check_login::Reader;
 pub use check_login::{CheckError, LoginChecker, stopping_broker};
 pub(crate) use failed_starts::ServerLogin;

@@ -19,6 +19,7 @@ all:
             [global]
             ignore-primary-group-memberships = no
             autologin-key-type = ecdsa
+            keep-history = 7d
           broker/x2gobroker-sessionprofiles.conf: |
             [DEFAULT]
             user=BROKER_USER

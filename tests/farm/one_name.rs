@@ -40,6 +40,7 @@ fn two_brokers_act_as_one_over_ssh_and_in_changes_and_faults() {
 
     check_ssh_clients(&lab, first);
     Tab::open(&lab, HostName::broker(1), "alice", "profile=farm").wait_for("picture");
+    check_history(first, second, &packages);
     check_push(first, second);
     check_authservices(first, second);
 }
@@ -77,6 +78,44 @@ fn check_ssh_clients(lab: &Lab, operator: &Booted<'_>) {
         on_client("grep -c '^desktops ' ~desk/.ssh/known_hosts"),
         "1\n"
     );
+}
+
+/// Setup has turned the history on, because the farm is new.
+fn check_history(first: &Booted<'_>, second: &Booted<'_>, packages: &str) {
+    let log_in = |host, user: &str, password: &str| {
+        let form = format!("task=listsessions&user={user}&password={password}");
+        shell(host, &format!("curl -sS -d '{form}' 127.0.0.1:8080/plain/"));
+    };
+    log_in(first, "bob", "wrong");
+    log_in(first, "pw-bob", "bob");
+    log_in(second, "bob", "pw-bob");
+    on_all(&[first, second], |host| {
+        let reinstall = format!("dpkg --install {packages}/x2gobroker-daemon_*.deb");
+        shell(
+            host,
+            &format!("systemctl restart x2gobroker-daemon; {reinstall}"),
+        );
+    });
+    for text in ["broker1: bob was refused", "broker2: bob logged in"] {
+        wait_for_text(first, "x2gobrokerctl explain bob 2>&1 || :", text);
+    }
+    let events = wait_for_text(first, "x2gobrokerctl events", "alice on broker2");
+    assert!(events.matches("broker2 joined").count() <= 1, "{events}");
+
+    // Nothing is saved at this end, as in a power cut.
+    log_in(first, "carol", "wrong");
+    let stored = wait_for_text(first, "cat /var/lib/x2gobroker/history", "carol");
+    assert!(!stored.contains("pw-bob"), "{stored}");
+    shell(
+        first,
+        "systemctl kill --signal KILL x2gobroker-daemon; systemctl restart x2gobroker-daemon",
+    );
+    wait_for_text(
+        first,
+        "x2gobrokerctl explain carol 2>&1 || :",
+        "carol was refused",
+    );
+    wait_until_ready(first, "broker2");
 }
 
 fn check_push(first: &Booted<'_>, second: &Booted<'_>) {

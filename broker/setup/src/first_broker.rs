@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::cli::terminal::print;
+use broker::config::edit::{Key, Settings};
 use pki::{
     CaLocation, FarmName, NodeName, Role, StoredCa, load_identity_as_root, member_directory,
 };
@@ -154,7 +155,8 @@ fn check(facts: &SetupFacts, options: &Setup) -> Result<()> {
 fn plan(facts: &SetupFacts, options: &Setup) -> Result<Plan> {
     check(facts, options)?;
     let SetupFacts { broker, mode, .. } = facts;
-    let mut plan = Plan::default();
+    // First, because a farm is no longer new once it has its CA.
+    let mut plan = plan_settings(facts, options)?;
     if *mode == Mode::CreateFarm {
         let farm = options
             .farm
@@ -180,20 +182,6 @@ fn plan(facts: &SetupFacts, options: &Setup) -> Result<Plan> {
             .map(HttpsFacts::plan)
             .unwrap_or_default(),
     );
-    if options.browser_desktops && broker.config.frontends.novnc.is_none() {
-        let change = edit::set_in_file(
-            facts.config_file.as_ref(),
-            ("http", "browser-desktops"),
-            "yes",
-        )?;
-        plan.apply(
-            change,
-            format!(
-                "Set browser-desktops in {}\n",
-                broker.origin.config_file.display()
-            ),
-        );
-    }
     if let Some(address) = options
         .address
         .as_ref()
@@ -226,6 +214,32 @@ fn plan(facts: &SetupFacts, options: &Setup) -> Result<Plan> {
     if needs_restart {
         let configured = broker.config.http.https.as_ref().map(|https| https.bind);
         plan.append(broker.plan_restart(configured.or(enables_https.then_some(DEFAULT_BIND))));
+    }
+    Ok(plan)
+}
+
+fn plan_settings(facts: &SetupFacts, options: &Setup) -> Result<Plan> {
+    const KEEP_HISTORY: Key<'_> = ("global", "keep-history");
+    let SetupFacts { broker, mode, .. } = facts;
+    let file = facts.config_file.as_ref();
+    let mut values = Vec::new();
+    if options.browser_desktops && broker.config.frontends.novnc.is_none() {
+        values.push((("http", "browser-desktops"), "yes"));
+    }
+    // The history has personal data, so a broker that is already in use does not get it unasked.
+    let is_new = *mode == Mode::CreateFarm && broker.config.http.https.is_none();
+    let lacks_key = |file: &FileFacts| Settings(file.content.to_vec()).get(KEEP_HISTORY).is_none();
+    if is_new && file.is_some_and(lacks_key) {
+        values.push((KEEP_HISTORY, "7d"));
+    }
+    let mut plan = Plan::default();
+    if !values.is_empty() {
+        let lines = values
+            .iter()
+            .map(|((_, key), value)| format!("{key} = {value}"));
+        let lines = Vec::from_iter(lines).join(" and ");
+        let report = format!("Set {lines} in {}\n", broker.origin.config_file.display());
+        plan.apply(edit::set_in_file(file, &values)?, report);
     }
     Ok(plan)
 }

@@ -42,7 +42,6 @@ use crate::live_config::reload::{SettingsReloader, reload_settings};
 use crate::operator_service::Overview;
 use crate::operator_service::events::ReplicaClients;
 use crate::operator_service::health::OwnHealth;
-use crate::operator_service::keep_resolving_names;
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::requests::FarmServices;
@@ -69,10 +68,6 @@ impl Builder<'_> {
         let (audit, writer) = Audit::new(target, self.mesh.node.as_str(), self.clock.clone());
         let writing = writer.run(Some(hangups()?), self.parts.stop_token());
         self.parts.add("audit log", writing);
-        self.parts.add(
-            "names in attempts",
-            keep_resolving_names(audit.clone(), self.parts.stop_token()),
-        );
         Ok(audit)
     }
 
@@ -80,11 +75,16 @@ impl Builder<'_> {
     /// returns for how long the other replicas of that time are remembered; None if this one is new in its farm.
     pub(super) fn add_farm_view(&mut self, audit: Audit) -> (FeedHandle, Option<Duration>) {
         let config = &self.config.mesh;
+        let history = History::new(self.clock.clone()).with_audit(audit);
+        let history = history.with_max_age(self.config.keep_history);
+        let (directory, stop) = (config.state_directory.clone(), self.parts.stop_token());
+        self.parts
+            .add("history", history.clone().keep(directory, stop));
         let (mut farm_view, feed) = Feed::new(
             self.mesh.members.clone(),
             Arc::new(MeshNetwork::new(self.mesh.identity.clone())),
             config.capacity_bounds,
-            History::new(self.clock.clone()).with_audit(audit),
+            history,
         );
         let mut has_peers_for = Some(Duration::ZERO);
         // A host that has left its farm must treat the servers there like hosts without agents.
@@ -256,7 +256,12 @@ impl Builder<'_> {
     ) {
         let mut checks = std::mem::take(&mut brokers.checks);
         let pam = Pam::new(&self.config.authservice_socket);
-        let programs = ProgramCheck::new(brokers.settings.clone(), farm.feed.clone(), pam);
+        let programs = ProgramCheck::new(
+            brokers.settings.clone(),
+            farm.feed.clone(),
+            pam,
+            self.config.operators.clone(),
+        );
         checks.add("needs of profiles", Schedule::URGENT, move || {
             programs.run()
         });

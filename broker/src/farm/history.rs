@@ -1,6 +1,9 @@
-//! Recent logins and changes of servers, in memory, for operators.
+//! Recent logins and changes of servers, for operators. They are only a cache: no decision depends on what a restart loses.
 
-use std::collections::VecDeque;
+mod file;
+mod keeper;
+
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,26 +12,61 @@ use proto::notice::{Cause, Kind, Notice};
 use proto::operator::{Event, EventsRequest};
 use proto::{NodeId, Username};
 use runtime::{Clock, UnixTime, locked, rfc3339};
+use serde::{Deserialize, Serialize};
 
 use crate::access::names::{has_normal_form, normal_form};
 use crate::telemetry::audit::{Audit, Field, Record};
+use crate::telemetry::recent::{Entry, Item, Recent};
 
 /// Handle of the history. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct History {
     clock: Clock,
     audit: Audit,
-    entries: Arc<Mutex<VecDeque<Entry>>>,
+    entries: Arc<Mutex<Recent<Happening>>>,
+    /// Zero if nothing is stored.
+    max_age: Duration,
     crashes: Counter,
 }
 
-#[derive(Debug)]
-struct Entry {
-    event: Event,
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Happening {
+    user: String,
+    node: String,
+    text: String,
     kind: EntryKind,
+    /// Of a notice, which an agent reports again to a broker that has just started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+impl Item for Happening {
+    fn user(&self) -> &str {
+        &self.user
+    }
+
+    fn site(&self) -> Option<IpAddr> {
+        None
+    }
+
+    /// A server can report any number of users.
+    fn subject(&self) -> &str {
+        match self.kind {
+            EntryKind::Shared => &self.node,
+            _ => &self.user,
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.user.len()
+            + self.node.len()
+            + self.text.len()
+            + self.id.as_ref().map_or(0, String::len)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 enum EntryKind {
     /// Only this broker has it, such as the logins that it has handled.
     Local,
@@ -51,7 +89,8 @@ impl History {
         Self {
             clock,
             audit: Audit::off(),
-            entries: Arc::default(),
+            entries: Arc::new(Mutex::new(Recent::new(MAX_BYTES))),
+            max_age: Duration::ZERO,
             crashes: Counter::default(),
         }
     }
@@ -59,6 +98,15 @@ impl History {
     /// Also writes suspended and ended sessions to this audit log.
     pub fn with_audit(self, audit: Audit) -> Self {
         Self { audit, ..self }
+    }
+
+    /// Lets [`Self::keep`] store entries for this time.
+    pub(crate) fn with_max_age(self, max_age: Duration) -> Self {
+        Self { max_age, ..self }
+    }
+
+    pub(crate) fn max_age(&self) -> Duration {
+        self.max_age
     }
 
     /// Returns the time since 1970.
@@ -73,7 +121,7 @@ impl History {
 
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        locked(&self.entries).len()
+        locked(&self.entries).iter().len()
     }
 
     /// Adds a login, or another request of a user.
@@ -104,10 +152,11 @@ impl History {
 
     /// Corrects [`Self::start_missed`], if that is the last event of the user on this server.
     pub(crate) fn started_late(&self, user: &Username, node: &NodeId) {
-        let is_here =
-            |entry: &&Entry| entry.event.user == user.as_str() && entry.event.node == node.as_str();
+        let is_here = |entry: &&Entry<Happening>| {
+            entry.item.user == user.as_str() && entry.item.node == node.as_str()
+        };
         let entries = locked(&self.entries);
-        let last = entries.iter().rfind(is_here).map(|entry| entry.kind);
+        let last = entries.iter().rfind(is_here).map(|entry| entry.item.kind);
         drop(entries);
         if last == Some(EntryKind::MissedStart) {
             let text = format!("on {node}: the session has started after all");
@@ -130,10 +179,11 @@ impl History {
 
     /// Returns the server after which the user's next search for a desktop to view begins.
     pub(crate) fn last_viewed(&self, user: &Username) -> Option<String> {
-        let is_wanted =
-            |entry: &&Entry| entry.kind == EntryKind::Viewing && entry.event.user == user.as_str();
+        let is_wanted = |entry: &&Entry<Happening>| {
+            entry.item.kind == EntryKind::Viewing && entry.item.user == user.as_str()
+        };
         let entries = locked(&self.entries);
-        Some(entries.iter().rfind(is_wanted)?.event.node.clone())
+        Some(entries.iter().rfind(is_wanted)?.item.node.clone())
     }
 
     /// Adds a change of a server, such as `stopped`.
@@ -181,37 +231,45 @@ impl History {
             String::new()
         };
         let text = format!("{what} on {node}{when}: {reason}");
-        self.add(notice.user.as_str(), node.as_str(), text, kind);
+        let id = Some(format!(
+            "{} {} {}",
+            notice.session,
+            notice.kind.name(),
+            notice.time
+        ));
+        let earliest = notice
+            .time
+            .saturating_sub(LATE.as_secs())
+            .saturating_mul(1000);
+        let entries = locked(&self.entries);
+        let mut since = entries.iter().rev().take_while(|it| it.time >= earliest);
+        let is_known = since.any(|entry| entry.item.id == id);
+        drop(entries);
+        if !is_known {
+            let happening = Happening::new(notice.user.as_str(), node.as_str(), text, kind);
+            self.push(Happening { id, ..happening });
+        }
     }
 
     fn add(&self, user: &str, node: &str, text: String, kind: EntryKind) {
+        self.push(Happening::new(user, node, text, kind));
+    }
+
+    fn push(&self, happening: Happening) {
         let now = runtime::milliseconds(self.clock.since_epoch());
         let mut entries = locked(&self.entries);
-        let last_time = entries.back().map_or(0, |last| last.event.time);
-        if entries.len() >= MAX_EVENTS {
-            entries.pop_front();
-        }
-        let event = Event {
-            user: user.to_owned(),
-            node: node.to_owned(),
-            text,
-            // Different for each event, because operators ask for the events after the last one they saw.
-            time: now.max(last_time.saturating_add(1)),
-            is_refusal: matches!(kind, EntryKind::Refusal | EntryKind::MissedStart),
-            is_placement: matches!(kind, EntryKind::Placement | EntryKind::Resume),
-            is_resume: kind == EntryKind::Resume,
-            ..Event::default()
-        };
-        entries.push_back(Entry { event, kind });
+        let last_time = entries.iter().next_back().map_or(0, |last| last.time);
+        // Different for each event, because operators ask for the events after the last one they saw.
+        entries.push(happening, now.max(last_time.saturating_add(1)));
     }
 
     /// Returns the last events that fulfil the conditions, the oldest first.
     pub(crate) fn find(&self, wanted: &EventsRequest) -> Vec<Event> {
         let user = normal_form(&wanted.user);
-        let is_wanted = |Entry { event, kind }: &&Entry| {
-            (user.is_empty() || has_normal_form(&event.user, &user))
-                && (wanted.node.is_empty() || event.node == wanted.node)
-                && (*kind != EntryKind::Shared || !wanted.only_logins)
+        let is_wanted = |Entry { item, .. }: &&Entry<Happening>| {
+            (user.is_empty() || has_normal_form(&item.user, &user))
+                && (wanted.node.is_empty() || item.node == wanted.node)
+                && (item.kind != EntryKind::Shared || !wanted.only_logins)
         };
         let limit = match wanted.limit {
             // Not set.
@@ -222,18 +280,44 @@ impl History {
         let mut found: Vec<Event> = entries
             .iter()
             .rev()
-            .take_while(|entry| entry.event.time > wanted.after)
+            .take_while(|entry| entry.time > wanted.after)
             .filter(is_wanted)
             .take(limit)
-            .map(|entry| entry.event.clone())
+            .map(|entry| entry.item.event(entry.time))
             .collect();
         found.reverse();
         found
     }
 }
 
-/// A busy day of a large farm: about 10 MB.
-const MAX_EVENTS: usize = 20_000;
+impl Happening {
+    fn new(user: &str, node: &str, text: String, kind: EntryKind) -> Self {
+        Self {
+            user: user.to_owned(),
+            node: node.to_owned(),
+            text,
+            kind,
+            id: None,
+        }
+    }
+
+    fn event(&self, time: u64) -> Event {
+        let kind = self.kind;
+        Event {
+            user: self.user.clone(),
+            node: self.node.clone(),
+            text: self.text.clone(),
+            time,
+            is_refusal: matches!(kind, EntryKind::Refusal | EntryKind::MissedStart),
+            is_placement: matches!(kind, EntryKind::Placement | EntryKind::Resume),
+            is_resume: kind == EntryKind::Resume,
+            ..Event::default()
+        }
+    }
+}
+
+/// About 30,000 events.
+const MAX_BYTES: usize = 14 << 20;
 
 /// An event that is added later than this names its time. Longer than clocks may differ.
 const LATE: Duration = Duration::from_secs(120);
@@ -248,7 +332,7 @@ mod tests {
     use proto::operator::EventsRequest;
     use runtime::{Clock, UnixTime};
 
-    use super::{Cause, History, Kind, MAX_EVENTS, Notice};
+    use super::{Cause, History, Kind, Notice};
     use crate::farm::view::testing::{node, session, user};
 
     #[test]
@@ -289,15 +373,6 @@ mod tests {
             let times: Vec<u64> = found.map(|event| event.time).collect();
             assert_eq!(times, expected, "{wanted:?}");
         }
-    }
-
-    #[test]
-    fn oldest_events_are_dropped() {
-        let history = History::new(Clock::system());
-        for _ in 0..=MAX_EVENTS {
-            history.server_changed(&node("s1"), "ready".to_owned());
-        }
-        assert_eq!(history.len(), MAX_EVENTS);
     }
 
     #[test]

@@ -163,7 +163,7 @@ impl Overview {
     pub(crate) async fn own_events(&self, mut wanted: EventsRequest) -> EventsResponse {
         let account = self.account_name(&wanted.user).await;
         if account.is_some() {
-            super::attempts::resolve_names(&self.audit).await;
+            self.feed.history().resolve_names().await;
         }
         let attempts = self.audit.attempts_of(&wanted.user, account.as_deref());
         wanted.user = account.unwrap_or(wanted.user);

@@ -11,7 +11,6 @@ mod field;
 mod record;
 mod writer;
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -19,8 +18,7 @@ use proto::operator::Event;
 use runtime::{Clock, locked};
 use tokio::sync::mpsc;
 
-use attempts::Attempts;
-pub(crate) use attempts::{Access, Attempt};
+pub(crate) use attempts::{Access, Attempt, Attempts};
 pub use field::Field;
 pub use record::Record;
 pub(crate) use record::ascii;
@@ -83,18 +81,12 @@ impl Audit {
         }
     }
 
-    /// Returns names in attempts whose accounts are not known yet.
-    pub(crate) fn unresolved_names(&self, max_names: usize) -> Vec<String> {
-        self.0
-            .as_ref()
-            .map(|queue| locked(&queue.attempts).unresolved(max_names))
+    /// Runs a function with the attempts. Requests wait for it.
+    pub(crate) fn with_attempts<T: Default>(&self, run: impl FnOnce(&mut Attempts) -> T) -> T {
+        let queue = self.0.as_ref();
+        queue
+            .map(|queue| run(&mut locked(&queue.attempts)))
             .unwrap_or_default()
-    }
-
-    pub(crate) fn resolve_names(&self, by_typed_name: &HashMap<String, String>) {
-        if let Some(queue) = &self.0 {
-            locked(&queue.attempts).resolve(by_typed_name);
-        }
     }
 
     /// Queues a record. Never blocks: if the queue is full, the record is lost and counted.
