@@ -248,7 +248,10 @@ impl App {
             members: mesh.members.clone(),
             board,
             proofs,
-            operators: config.file.operators.clone(),
+            staff_groups: proto::v1::StaffGroups {
+                operators: config.file.operators.clone(),
+                help_desk: config.file.help_desk.clone(),
+            },
             xpra,
             clock: clock.clone(),
             history,

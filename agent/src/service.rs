@@ -11,6 +11,7 @@ mod drain;
 pub mod farm_sessions;
 pub mod local_starts;
 mod operate;
+mod staff;
 mod status;
 mod steps;
 pub mod tunnel;
@@ -25,7 +26,9 @@ use std::time::Duration;
 use gossip::Members;
 use pki::{Role, Subject};
 use proto::screen::BrowserAccess;
-use proto::{BrokerUser, FailedStart, NodeId, SessionProfileId, SessionRecord, Username, v1};
+use proto::{
+    BrokerUser, FailedStart, NodeId, Permission, SessionProfileId, SessionRecord, Username, v1,
+};
 use tokio::sync::watch::Receiver;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -71,8 +74,8 @@ pub struct AgentService {
     pub(crate) board: Board,
     /// Verifies that users have logged in.
     pub(crate) proofs: Arc<LoginProofs>,
-    /// The group whose members may drain this server on the page of a broker.
-    pub(crate) operators: String,
+    /// The groups whose members may give orders on the page of a broker.
+    pub(crate) staff_groups: v1::StaffGroups,
     pub(crate) xpra: XpraStarter,
     pub(crate) clock: Clock,
     pub(crate) history: Arc<History>,
@@ -226,7 +229,8 @@ impl AgentService {
         let caller = authorise_with_own(request.extensions(), Rpc::Usage, &self.node)?;
         let v1::UsageRequest { from, until, proof } = request.into_inner();
         if caller.role != Role::Agent {
-            self.operator(&caller, proof.as_ref()).await?;
+            self.permit(Permission::ReadUsage, &caller, proof.as_ref())
+                .await?;
         }
         let (permit, history) = (READING.acquire().await, Arc::clone(&self.history));
         let read = tokio::task::spawn_blocking(move || {

@@ -11,6 +11,7 @@ pub(crate) mod profile_hosts;
 pub(crate) mod programs;
 pub(crate) mod replicas;
 pub mod sessions;
+mod staff_groups;
 
 use std::fs::File;
 use std::ops::Range;

@@ -69,6 +69,7 @@ const GLOBAL: &[KeyDoc] = &[
     key("verify-ip", "yes or no", "yes", "Bind each AUTHID to a single client address."),
     key("allow-password-change", "yes or no", "no", "Allow users to change their password through PAM. See PASSWORD CHANGES."),
     key("audit-log", "log, off or path", "log", "Destination of the audit log, which records each authentication and each decision as one line of JSON. Records contain no secrets. Their fields are stable, so fail2ban and scripts can parse them. x2gobroker-gateway writes to its log instead of the file."),
+    key("keep-history", "seconds", "0", "How long the broker keeps logins, refusals, placements and changes of servers in its state directory, for the operator page and x2gobrokerctl. They include user names and client addresses. With 0, they are kept only in memory, until the broker stops. x2gobroker-setup(8) sets 7d for a new farm."),
     key("enable-plain-output", "yes or no", "yes", "Serve X2Go Client at /plain/."),
     key("enable-json-output", "yes or no", "yes", "Serve PyHoca and scripts at /json/."),
     key("enable-uccs-output", "yes or no", "no", "Serve greeters at /uccs/."),
@@ -179,6 +180,7 @@ const STATUS: &[KeyDoc] = &[
 #[rustfmt::skip]
 const OPERATORS: &[KeyDoc] = &[
     key("group", "group", "", "Group whose members may view the farm and its usage on the operator page and, if passwords are verified with PAM, drain servers, send messages, and suspend and end sessions; see also operators in x2gobroker-agentd.toml(5). The operator page is disabled unless this key is set."),
+    key("help-desk-group", "group", "", "Group whose members may view the farm on the operator page, check logins, send messages, and suspend sessions except those of KDrive. They do not see the usage report. See also help_desk in x2gobroker-agentd.toml(5)."),
     key("bind", "[address:]port", "127.0.0.1:7469", "Address of the operator page. The page is served over HTTPS with the broker's HTTPS certificate, except on loopback addresses."),
 ];
 

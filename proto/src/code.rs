@@ -199,6 +199,9 @@ codes! {
     /// A group named in the configuration does not exist.
     GroupMissing = "group-missing", Warning, stops_logins: false,
         Always("create the group, or correct this key in the configuration");
+    /// A server names another group for operators or for the help desk than the operator page does.
+    GroupsDiffer = "groups-differ", Warning, stops_logins: false,
+        Always("name the same group in [operators] of x2gobroker.conf and in x2gobroker-agentd.toml, and restart that service");
     /// A seed's port is open, but the TLS handshake fails.
     HandshakeFails = "handshake-fails", Error, stops_logins: false,
         Always("check that this is the port of a broker of this farm, and run x2gobrokerctl doctor there");

@@ -36,6 +36,7 @@ mod secret;
 mod session;
 mod spelling;
 pub mod sshd;
+mod staff;
 mod start;
 mod step;
 mod tunnel;
@@ -84,6 +85,7 @@ pub use session::{
     SessionState, program_name,
 };
 pub use spelling::spellings_of;
+pub use staff::{Permission, StaffRole};
 pub use start::{
     Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED, StartReport,
 };

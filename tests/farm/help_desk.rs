@@ -96,6 +96,83 @@ fn page_tells_why_users_are_refused_or_slow() {
     wait_until(|| Progress::when(status().contains("after a drain"), status));
 }
 
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn page_lets_each_role_give_only_its_own_orders() {
+    let site = LabSite::up(Setup {
+        servers: 1,
+        settings: &[
+            ("operators", "group", "x2gobroker-operators"),
+            ("operators", "help-desk-group", "users"),
+        ],
+        agent: &|config, _| config.set("help_desk", "users"),
+        ..Setup::default()
+    });
+    for host in [BROKER, HostName::server(1)] {
+        site.script(host, "gpasswd --members carol users");
+    }
+    let (_desktop, session) = site.start_session(BROKER, "bob", "Farm");
+    let of_session = format!("server/s1/session/{}", session.id);
+    let send = |user: &str, path: &str, form: Option<&str>| {
+        let form = form.map(|it| format!("-d '{it}'")).unwrap_or_default();
+        let curl =
+            format!("curl -sS -b /run/{user} -c /run/{user} -H 'Sec-Fetch-Site: same-origin'");
+        let answer = site.script(
+            BROKER,
+            &format!("{curl} {form} -w '%{{http_code}} %{{redirect_url}}' '127.0.0.1:7469/{path}'"),
+        );
+        let (page, status) = answer.rsplit_once('>').unwrap_or(("", &answer));
+        let is_done = status.trim().starts_with(['2', '3']) && !status.ends_with("/login");
+        assert!(
+            is_done || status.trim().starts_with(['3', '4']),
+            "{path}: {answer}"
+        );
+        is_done.then(|| page.to_owned())
+    };
+    let orders = [
+        ("look", "user?name=bob", None),
+        ("check", "check?name=bob", None),
+        ("message", &of_session, Some("act=message&text=Hello")),
+        ("suspend", &of_session, Some("act=suspend")),
+        ("usage", "usage", None),
+        (
+            "drain",
+            "server/s1/drain",
+            Some("reason=&hours=&then=accept"),
+        ),
+        ("undrain", "server/s1/undrain", Some("")),
+        ("terminate", &of_session, Some("")),
+    ];
+    for (user, expected) in [
+        ("bob", ""),
+        ("carol", "look check message suspend"),
+        (
+            "alice",
+            "look check message suspend usage drain undrain terminate",
+        ),
+    ] {
+        send(
+            user,
+            "login",
+            Some(&format!("user={user}&password=pw-{user}")),
+        );
+        for (path, offer) in [
+            ("", ">Usage<"),
+            ("server/s1", "Drain…"),
+            (&of_session, "End the session<"),
+        ] {
+            let is_offered = send(user, path, None).is_some_and(|page| page.contains(offer));
+            assert_eq!(is_offered, user == "alice", "{user}: {offer}");
+        }
+        let done = orders.iter().filter_map(|(name, path, form)| {
+            let page = send(user, path, *form)?;
+            assert!(!page.contains("no proof"), "{page}");
+            Some(*name)
+        });
+        assert_eq!(Vec::from_iter(done).join(" "), expected, "{user}");
+    }
+}
+
 const FURTHER_PROFILES: &str = "
 [cad]
 name=CAD

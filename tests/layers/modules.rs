@@ -282,6 +282,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "tunnel",
             "codec",
             "released",
+            "staff",
             "start",
             "step",
             "usage",

@@ -136,6 +136,8 @@ pub(crate) fn missing_groups(config: &Config) -> Vec<Problem> {
         let effect = "nobody can drain this server on the page of a broker";
         groups.push(("operators".to_owned(), file.operators.clone(), effect));
     }
+    let effect = "the help desk can do nothing on this server";
+    groups.push(("help_desk".to_owned(), file.help_desk.clone(), effect));
     let effect = "nobody can start xpra sessions here";
     groups.push((
         "xpra_starters".to_owned(),

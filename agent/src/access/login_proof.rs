@@ -36,7 +36,7 @@ pub enum ProofError {
     #[error("no proof that an operator has logged in at the broker")]
     NoOperator,
     #[error(
-        "{user} is not in the group {group} on this server, see operators in the configuration of its agent"
+        "{user} is not in the group {group} on this server, see operators and help_desk in the configuration of its agent"
     )]
     NotInGroup { user: Username, group: String },
     #[error("this server can't find out whether {user} is in the group {group}")]

@@ -161,6 +161,9 @@ keys! {
     /// Group whose members may drain this server, send messages to its users, and suspend and end
     /// its sessions from a broker's operator page. Operators must also belong to the group on this server.
     pub operators: String = "x2gobroker-operators".to_owned(),
+    /// Group whose members may check logins, send messages, and suspend sessions except those of KDrive, from a
+    /// broker's operator page. By default, there is no such group.
+    pub help_desk: String = String::new(),
     /// Group whose members may start xpra sessions on this server by running `xpra start` through
     /// x2gobroker-gateway, up to eight sessions per user. Requires `x2gobroker-xpra.socket`. By
     /// default, no user may start sessions.

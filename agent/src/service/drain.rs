@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
-use pki::{Role, Subject};
-use proto::{Deadline, Drain, v1};
+use pki::Role;
+use proto::{Deadline, Drain, Permission, v1};
 use runtime::{UnixTime, rfc3339};
 use tonic::Request;
 
 use super::AgentService;
 use super::status::ServiceError;
 use crate::access::authorise::{Rpc, authorise_with_own};
-use crate::access::login_proof::ProofError;
-use crate::host;
 
 impl AgentService {
     pub(super) async fn try_set_drain(
@@ -22,7 +20,10 @@ impl AgentService {
         let request = request.into_inner();
         let operator = match caller.role {
             Role::Agent => "this server".to_owned(),
-            _ => self.operator(&caller, request.proof.as_ref()).await?,
+            _ => {
+                self.permit(Permission::Drain, &caller, request.proof.as_ref())
+                    .await?
+            }
         };
         let drain = Drain::from_wire(request)?;
         let deadline = drain.as_ref().and_then(|drain| drain.deadline);
@@ -48,24 +49,6 @@ impl AgentService {
         Ok(v1::SetDrainResponse {
             state: Some(state.into()),
         })
-    }
-
-    /// Returns who gives the order. A broker needs a proof that one of the operators has logged in.
-    pub(super) async fn operator(
-        &self,
-        caller: &Subject,
-        proof: Option<&v1::LoginProof>,
-    ) -> Result<String, ServiceError> {
-        if caller.role == Role::Operator {
-            return Ok(caller.node.to_string());
-        }
-        let user = self.proofs.account(caller, proof).await?;
-        let group = self.operators.clone();
-        match host::is_member(&user, &group).await {
-            Some(true) => Ok(format!("{user} at {}", caller.node)),
-            Some(false) => Err(ProofError::NotInGroup { user, group }.into()),
-            None => Err(ProofError::GroupsUnknown { user, group }.into()),
-        }
     }
 
     fn check_deadline(&self, deadline: Deadline) -> Result<(), ServiceError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pki::{Role, Subject};
 use proto::notice::Cause;
 use proto::v1::act_for_operator_request::Act as Order;
-use proto::{KeyGrant, KeyOutcome, NodeId, SessionId, Username, v1};
+use proto::{KeyGrant, KeyOutcome, NodeId, Permission, SessionId, Username, v1};
 use shim::request::Message;
 use tokio::time::timeout;
 use tonic::Request;
@@ -54,7 +54,7 @@ impl AgentService {
         let mut reason = reason_of(&caller, Cause::User);
         let user = if request.by_operator {
             self.check_node(&NodeId::parse(&request.node)?)?;
-            let operator = self.operator(&caller, proof).await?;
+            let operator = self.permit(Permission::Terminate, &caller, proof).await?;
             tracing::info!(
                 operator,
                 session = request.session_id,
@@ -180,25 +180,22 @@ impl AgentService {
         let caller = authorise(request.extensions(), Rpc::ActForOperator)?;
         let request = request.into_inner();
         self.check_node(&NodeId::parse(&request.node)?)?;
-        let by = self.operator(&caller, request.proof.as_ref()).await?;
+        let proof = request.proof.as_ref();
         let user = Username::parse(&request.user)?;
         match request.act.ok_or(ServiceError::UnknownAct)? {
             Order::Suspend(session) => {
+                let session = SessionId::parse(&session)?;
+                let permission = Permission::to_suspend(session.kind(&user));
                 let reason = Reason {
                     cause: Cause::Operator,
-                    by,
+                    by: self.permit(permission, &caller, proof).await?,
                 };
-                self.perform(
-                    Act::Suspend,
-                    &caller,
-                    user,
-                    SessionId::parse(&session)?,
-                    reason,
-                )
-                .await?;
+                self.perform(Act::Suspend, &caller, user, session, reason)
+                    .await?;
                 Ok(v1::ActForOperatorResponse::default())
             }
             Order::Message(text) => {
+                let by = self.permit(Permission::SendMessage, &caller, proof).await?;
                 let text =
                     Message::parse(text.as_bytes()).map_err(|_invalid| ServiceError::Message)?;
                 let Shown { shown, failed } = self.desktops.show_message(&text, Some(&user)).await;

@@ -1,6 +1,6 @@
 //! Handlers of the RPCs about the steps of a login.
 
-use proto::{Step, Username, v1};
+use proto::{Permission, Step, Username, v1};
 use tokio::sync::Semaphore;
 use tonic::Request;
 
@@ -60,6 +60,7 @@ impl AgentService {
             limited_profiles: self.limited_profiles.clone(),
             idle_limited_profiles: self.idle_limited_profiles.clone(),
             runs_steps: self.steps.are_needed(),
+            staff_groups: Some(self.staff_groups.clone()),
         })
     }
 
@@ -78,7 +79,10 @@ impl AgentService {
         let proof = proof.as_ref();
         let is_allowed = proof.is_some_and(|proof| self.proofs.is_check_of_operator(proof))
             || self.proofs.check(&caller, &user, proof).await.is_ok()
-            || self.operator(&caller, proof).await.is_ok();
+            || self
+                .permit(Permission::CheckLogin, &caller, proof)
+                .await
+                .is_ok();
         let steps = if is_allowed {
             let steps = self.steps.of_login(&user, target.into()).await;
             self.inventory.set_obstacles(self.steps.obstacles());

@@ -34,6 +34,7 @@ pub(crate) fn proof_for(
     let proof = LoginProof {
         login: LoginFacts {
             account: None,
+            is_sign_on: false,
             user: BrokerUser::parse(user).ok(),
             client: "10.77.0.20".parse().unwrap(),
             first,
@@ -280,5 +281,82 @@ async fn account_is_checked_only_for_its_user_or_an_operator() {
         let steps = answer.unwrap().into_inner().steps;
         let is_refused = steps.iter().any(|step| step.text.contains("no proof"));
         assert_eq!(!is_refused, is_checked, "row {row}: {steps:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_role_gives_only_its_own_orders() {
+    use v1::act_for_operator_request::Act;
+    // Users of every system, each with a group of its name.
+    let server =
+        start_strict(|config| config.set("operators", "daemon").set("help_desk", "bin")).await;
+    let mut broker = server.client(Role::Broker);
+    for (name, expected) in [
+        (
+            "daemon",
+            "check message suspend kdrive unknown terminate usage drain undrain",
+        ),
+        ("bin", "check message suspend"),
+        ("sys", ""),
+    ] {
+        let proof = || proof(&server.site, Role::Auth, name, 10);
+        let mut errors = Vec::new();
+        let check = v1::CheckLoginRequest {
+            user: "alice".to_owned(),
+            target: None,
+            proof: proof(),
+        };
+        let steps = broker.check_login(check).await.unwrap().into_inner().steps;
+        let is_refused = steps.iter().any(|step| step.text.contains("no proof"));
+        errors.push((
+            "check",
+            is_refused.then(|| tonic::Status::permission_denied("")),
+        ));
+        for (order, act) in [
+            ("message", Act::Message("Hello".to_owned())),
+            (
+                "suspend",
+                Act::Suspend("alice-50-1_stDMATE_dp24".to_owned()),
+            ),
+            (
+                "kdrive",
+                Act::Suspend("alice-50-1_stKGNOME_dp24".to_owned()),
+            ),
+            ("unknown", Act::Suspend("alice-50".to_owned())),
+        ] {
+            let request = v1::ActForOperatorRequest {
+                node: "s1".to_owned(),
+                user: "alice".to_owned(),
+                proof: proof(),
+                act: Some(act),
+            };
+            errors.push((order, broker.act_for_operator(request).await.err()));
+        }
+        let terminate = v1::TerminateRequest {
+            node: "s1".to_owned(),
+            user: "alice".to_owned(),
+            session_id: "alice-50-1_stDMATE_dp24".to_owned(),
+            proof: proof(),
+            by_operator: true,
+        };
+        errors.push(("terminate", broker.terminate(terminate).await.err()));
+        let usage = v1::UsageRequest {
+            from: 0,
+            until: 1,
+            proof: proof(),
+        };
+        errors.push(("usage", broker.usage(usage).await.err()));
+        for (order, drain) in [("drain", true), ("undrain", false)] {
+            let request = v1::SetDrainRequest {
+                drain,
+                proof: proof(),
+                ..v1::SetDrainRequest::default()
+            };
+            errors.push((order, broker.set_drain(request).await.err()));
+        }
+        // No session exists, so a permitted order can fail, too.
+        errors.retain(|(_, error)| error.as_ref().is_none_or(|it| it.code() == Code::NotFound));
+        let permitted = Vec::from_iter(errors.iter().map(|(order, _)| *order));
+        assert_eq!(permitted.join(" "), expected, "{name}");
     }
 }

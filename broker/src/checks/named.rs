@@ -13,12 +13,20 @@ use crate::config::Config;
 pub(super) fn groups(config: &Config, file: &Path) -> Option<Problem> {
     let operators = config.operators.as_ref().map(|page| &page.group);
     let operators = operators.map(GroupName::as_str);
+    let help_desk = config.operators.iter().find_map(|it| it.help_desk.as_ref());
+    let help_desk = help_desk.map(GroupName::as_str);
     let starters = config.gateway.starters.as_ref().map(GroupName::as_str);
     let ssh = &config.ssh;
     let of_ssh = (ssh.enabled && ssh.is_wanted).then_some(ssh.group.as_str());
     let named = [
         ("ssh", "group", of_ssh, "use the broker over SSH"),
         ("operators", "group", operators, "use the operator page"),
+        (
+            "operators",
+            "help-desk-group",
+            help_desk,
+            "work at the help desk",
+        ),
         ("gateway", "starters", starters, "start xpra sessions"),
     ];
     named.into_iter().find_map(|(section, key, group, right)| {

@@ -13,10 +13,10 @@ use runtime::nearest;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use super::{names, pam};
+use super::{names, pam, staff_groups};
 use crate::auth::pam::Pam;
 use crate::autologin::methods;
-use crate::config::Mechanism;
+use crate::config::{Mechanism, OperatorsConfig};
 use crate::farm::agents::AgentLink;
 use crate::farm::names::first_names;
 use crate::farm::view::FarmView;
@@ -30,6 +30,7 @@ pub(crate) struct ProgramCheck {
     settings: Vec<SettingsWatch>,
     feed: FeedHandle,
     pam: Pam,
+    operators: Option<OperatorsConfig>,
     runtime: Handle,
     state: Mutex<State>,
 }
@@ -114,11 +115,17 @@ impl KeyUse {
 }
 
 impl ProgramCheck {
-    pub(crate) fn new(settings: Vec<SettingsWatch>, feed: FeedHandle, pam: Pam) -> Self {
+    pub(crate) fn new(
+        settings: Vec<SettingsWatch>,
+        feed: FeedHandle,
+        pam: Pam,
+        operators: Option<OperatorsConfig>,
+    ) -> Self {
         Self {
             settings,
             feed,
             pam,
+            operators,
             runtime: Handle::current(),
             state: Mutex::default(),
         }
@@ -179,10 +186,18 @@ impl ProgramCheck {
             }
         }
         let mut problems = Vec::from_iter(doubtful_names(&state.doubtful));
+        // Without PAM, the page has no proofs, so the servers take none of its orders anyway.
+        let has_proofs = all
+            .first()
+            .is_some_and(|main| Check::of(main) == Check::Pam);
+        let page = self.operators.as_ref().filter(|_| has_proofs);
         for (node, server) in &servers {
             let Some(answer) = state.answers.get(node) else {
                 continue;
             };
+            if let Some((page, groups)) = page.zip(answer.staff_groups.as_ref()) {
+                problems.extend(staff_groups::compare(page, node, groups));
+            }
             // Errors in a file can hide profiles.
             if !all.iter().any(|settings| settings.are_old) {
                 for (table, ids) in [

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use super::raw::RawConfig;
+use proto::StaffRole;
+
+use super::raw::{Key, RawConfig};
 use crate::access::GroupName;
 
 /// The page where operators see the farm.
@@ -10,6 +12,8 @@ use crate::access::GroupName;
 pub struct OperatorsConfig {
     /// `[operators] group`: who may use the page. Without it, there is none.
     pub group: GroupName,
+    /// `[operators] help-desk-group`.
+    pub help_desk: Option<GroupName>,
     /// `[operators] bind`. Served with HTTPS, unless only this host can reach it.
     pub bind: SocketAddr,
 }
@@ -18,9 +22,10 @@ impl OperatorsConfig {
     /// Returns `None` if there is no valid group.
     pub(super) fn build(raw: &mut RawConfig<'_>, has_certificate: bool) -> Option<Self> {
         let bind = raw.entry("operators", "bind");
+        let help_desk = raw.entry("operators", "help-desk-group");
         let Some(group) = raw.entry("operators", "group") else {
-            if let Some(bind) = bind {
-                raw.warn(bind, "without a group, there is no operator page");
+            for key in bind.into_iter().chain(help_desk) {
+                raw.warn(key, "without a group, there is no operator page");
             }
             return None;
         };
@@ -33,15 +38,24 @@ impl OperatorsConfig {
                         X2GOBROKER_SSL_KEYFILE, or an address such as 127.0.0.1:7469";
             raw.error(bind, text);
         }
-        match GroupName::parse(group.value()) {
-            Ok(group) => Some(Self {
-                group,
-                bind: address,
-            }),
-            Err(error) => {
-                raw.error(group, error.to_string());
-                None
-            }
+        let mut parse = |key: Key<'_>| {
+            let group = GroupName::parse(key.value());
+            group
+                .map_err(|error| raw.error(key, error.to_string()))
+                .ok()
+        };
+        let help_desk = help_desk.filter(|key| !key.value().is_empty());
+        Some(Self {
+            help_desk: help_desk.and_then(&mut parse),
+            group: parse(group)?,
+            bind: address,
+        })
+    }
+
+    pub fn group_of(&self, role: StaffRole) -> Option<&GroupName> {
+        match role {
+            StaffRole::Operator => Some(&self.group),
+            StaffRole::HelpDesk => self.help_desk.as_ref(),
         }
     }
 }

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::StatusCode;
 use proto::v1::act_for_operator_request::Act;
-use proto::{AtDeadline, Deadline, Drain, NodeId, SessionId, Username};
+use proto::{AtDeadline, Deadline, Drain, NodeId, Permission, SessionId, Username};
 use tracing::info;
 
 use super::pages::DonePage;
@@ -74,7 +74,16 @@ pub(super) async fn act(
             text,
         })
     };
-    let (answer, failure) = match field(&form, "act").as_str() {
+    let act = field(&form, "act");
+    let permission = match act.as_str() {
+        "message" => Permission::SendMessage,
+        "suspend" => Permission::to_suspend(session.kind(&user)),
+        _ => Permission::Terminate,
+    };
+    if !operator.role.allows(permission) {
+        return page.forbidden(&operator);
+    }
+    let (answer, failure) = match act.as_str() {
         "" => {
             let ended = link.terminate_by_operator(&user, &session, proof).await;
             let ended = ended.inspect(

@@ -1,6 +1,7 @@
 //! Login and logout of operators.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -8,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
-use proto::BrokerUser;
+use proto::{BrokerUser, Permission, StaffRole};
 use tracing::info;
 
 use super::sessions::Operator;
@@ -27,13 +28,24 @@ pub(super) async fn require(State(page): PageState, mut request: Request, next: 
     let operator = page
         .token(request.headers())
         .and_then(|token| page.sessions.find(token));
-    match operator {
-        Some(operator) if page.is_still_operator(&operator).await => {
-            request.extensions_mut().insert(operator);
-            next.run(request).await
-        }
-        _ => Redirect::to("/login").into_response(),
+    let Some(operator) = page.with_current_role(operator).await else {
+        return Redirect::to("/login").into_response();
+    };
+    request.extensions_mut().insert(operator);
+    next.run(request).await
+}
+
+/// Passes a request on only if the role of its sender has the permission.
+pub(super) async fn require_permission(
+    State((page, permission)): State<(Arc<Page>, Permission)>,
+    Extension(operator): Extension<Operator>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if !operator.role.allows(permission) {
+        return page.forbidden(&operator);
     }
+    next.run(request).await
 }
 
 pub(super) async fn form(State(page): PageState) -> Response {
@@ -47,12 +59,7 @@ pub(super) async fn log_in(
     form: Bytes,
 ) -> Response {
     let since = runtime::milliseconds(page.sources.farm.clock.since_epoch());
-    let PageLogin {
-        user,
-        granted,
-        timeout,
-        ..
-    } = match page.pass(credentials_of(&form), client).await {
+    let (login, role) = match page.pass(credentials_of(&form), client).await {
         Ok(login) => login,
         Err(why) => {
             let problem = if why == WhyDenied::Unavailable {
@@ -63,14 +70,15 @@ pub(super) async fn log_in(
             return (StatusCode::FORBIDDEN, page.login_page(problem)).into_response();
         }
     };
-    info!(%user, %client, "operator logged in");
+    info!(user = %login.user, %client, ?role, "operator logged in");
     let operator = Operator {
-        user,
-        proof: granted.proof,
+        user: login.user,
+        role,
+        proof: login.granted.proof,
         client,
         since,
     };
-    let Some(token) = page.sessions.begin(operator, timeout) else {
+    let Some(token) = page.sessions.begin(operator, login.timeout) else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
     (
@@ -86,7 +94,7 @@ pub(super) async fn socket(
     request: Request,
 ) -> Response {
     login_socket(request, REFUSED, move |credentials| async move {
-        let login = page.pass(credentials, client).await?;
+        let (login, _) = page.pass(credentials, client).await?;
         login.granted.authid.ok_or(WhyDenied::Unavailable)
     })
 }
@@ -100,19 +108,34 @@ pub(super) async fn log_out(State(page): PageState, headers: HeaderMap) -> Respo
 }
 
 impl Page {
-    async fn is_still_operator(&self, operator: &Operator) -> bool {
+    /// Returns None if the login has ended, or the user has left the groups.
+    async fn with_current_role(&self, operator: Option<Operator>) -> Option<Operator> {
+        let operator = operator?;
         let gate = &self.sources.gate;
         let holds = gate.check_login(&operator.user, operator.client, operator.since);
-        holds.await.is_ok() && self.is_operator(&operator.user).await
+        holds.await.ok()?;
+        let role = self.role_of(&operator.user).await?;
+        Some(Operator { role, ..operator })
     }
 
-    async fn is_operator(&self, user: &BrokerUser) -> bool {
+    async fn role_of(&self, user: &BrokerUser) -> Option<StaffRole> {
         let groups = &self.sources.groups;
-        groups.is_member(user, &self.group).await.unwrap_or(false)
+        for role in StaffRole::ALL {
+            if let Some(group) = self.config.group_of(role)
+                && groups.is_member(user, group).await.unwrap_or(false)
+            {
+                return Some(role);
+            }
+        }
+        None
     }
 
     /// The error does not tell whether the password was right.
-    async fn pass(&self, credentials: Credentials, client: IpAddr) -> Result<PageLogin, WhyDenied> {
+    async fn pass(
+        &self,
+        credentials: Credentials,
+        client: IpAddr,
+    ) -> Result<(PageLogin, StaffRole), WhyDenied> {
         let login = match self
             .sources
             .gate
@@ -123,11 +146,11 @@ impl Page {
             login => login,
         }?;
         let user = &login.user;
-        if !self.is_operator(user).await {
-            info!(%user, %client, group = %self.group, "operator page refused: the user is not in the group");
+        let Some(role) = self.role_of(user).await else {
+            info!(%user, %client, group = %self.config.group, "operator page refused: the user is not in the group");
             return Err(WhyDenied::Password);
-        }
-        Ok(login)
+        };
+        Ok((login, role))
     }
 
     fn login_page(&self, problem: &'static str) -> Response {

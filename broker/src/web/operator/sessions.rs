@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use proto::{BrokerUser, v1};
+use proto::{BrokerUser, StaffRole, v1};
 use tokio::time::Instant;
 
-/// An operator who has logged in.
+/// An operator or a member of the help desk who has logged in.
 #[derive(Clone)]
 pub(super) struct Operator {
     pub(super) user: BrokerUser,
+    /// Looked up again for each request.
+    pub(super) role: StaffRole,
     /// Proves the login to agents; none if the authservice did not issue one.
     pub(super) proof: Option<v1::LoginProof>,
     /// The address of the browser at the login.
@@ -112,6 +114,7 @@ mod tests {
     fn alice() -> Operator {
         Operator {
             user: BrokerUser::parse("alice").unwrap(),
+            role: proto::StaffRole::Operator,
             proof: None,
             client: [192, 0, 2, 1].into(),
             since: 0,

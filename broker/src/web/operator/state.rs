@@ -10,8 +10,8 @@ use proto::operator::{EventsRequest, Server, Session, SessionsRequest};
 
 use super::pages::{Frame, ProblemPage};
 use super::sessions::{Operator, Sessions};
-use crate::access::GroupName;
 use crate::access::groups::GroupsHandle;
+use crate::config::OperatorsConfig;
 use crate::operator_service::events::Events;
 use crate::operator_service::text::without_consequences;
 use crate::operator_service::{LoginChecker, Overview};
@@ -29,7 +29,7 @@ pub struct PageSources {
 
 pub(super) struct Page {
     pub(super) sources: PageSources,
-    pub(super) group: GroupName,
+    pub(super) config: OperatorsConfig,
     pub(super) sessions: Sessions,
     /// Whether the page is served with HTTPS.
     pub(super) is_encrypted: bool,
@@ -106,9 +106,16 @@ impl Page {
         let farm = &self.sources.farm;
         Frame {
             user: operator.user.to_string(),
+            role: operator.role,
             replica: farm.replica.to_string(),
+            history_age: farm.feed.history().max_age().as_secs(),
             now: farm.clock.since_epoch().as_secs(),
         }
+    }
+
+    pub(super) fn forbidden(&self, operator: &Operator) -> Response {
+        let problem = "Only operators may do that, not the help desk.".to_owned();
+        self.problem(operator, StatusCode::FORBIDDEN, problem)
     }
 
     pub(super) fn unknown_server(&self, operator: &Operator, node: &str) -> Response {
