@@ -1,10 +1,11 @@
 //! The page where operators see the farm and drain servers.
 //!
 //! It shows the same data as `x2gobrokerctl`, from `operator_service`. Operators log in with the password
-//! that the broker accepts, and must be in a configured group. An agent accepts a drain only with the proof
-//! of this login, so a replica can't drain servers by itself.
+//! that the broker accepts, and must be in the group of a role. An agent accepts an order only with the proof
+//! of this login, and checks the role itself, so a replica can't drain servers by itself.
 
 mod commands;
+mod farm_map;
 mod login;
 mod pages;
 mod session_list;
@@ -21,6 +22,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Router, middleware};
 use http::{StatusCode, header};
+use proto::Permission;
 use proto::operator::{CheckLoginRequest, EventsRequest, SessionsRequest};
 use tokio_rustls::rustls::ServerConfig;
 use tokio_util::sync::CancellationToken;
@@ -63,7 +65,7 @@ impl OperatorPage {
         };
         let page = Page {
             sources,
-            group: config.group,
+            config,
             sessions: Sessions::default(),
             is_encrypted: tls.is_some(),
         };
@@ -104,19 +106,33 @@ impl OperatorPage {
 }
 
 fn router(page: Arc<Page>) -> Router {
+    let needs = |permission| {
+        middleware::from_fn_with_state((Arc::clone(&page), permission), login::require_permission)
+    };
     let for_operators = Router::new()
         .route("/", get(farm))
         .route("/problems", get(problems))
         .route("/sessions", get(session_list::show))
-        .route("/usage", get(usage::show))
+        .route(
+            "/usage",
+            get(usage::show).route_layer(needs(Permission::ReadUsage)),
+        )
         .route("/user", get(user))
-        .route("/check", get(check_login))
+        .route(
+            "/check",
+            get(check_login).route_layer(needs(Permission::CheckLogin)),
+        )
         .route("/server/{node}", get(server))
         .route(
             "/server/{node}/drain",
-            get(ask_about_drain).post(commands::drain),
+            get(ask_about_drain)
+                .post(commands::drain)
+                .route_layer(needs(Permission::Drain)),
         )
-        .route("/server/{node}/undrain", post(commands::undrain))
+        .route(
+            "/server/{node}/undrain",
+            post(commands::undrain).route_layer(needs(Permission::Drain)),
+        )
         .route(
             "/server/{node}/session/{id}",
             get(ask_about_session).post(commands::act),
@@ -143,12 +159,22 @@ fn router(page: Arc<Page>) -> Router {
         .with_state(page)
 }
 
-async fn farm(State(page): PageState, Extension(operator): Extension<Operator>) -> Response {
+async fn farm(
+    State(page): PageState,
+    Extension(operator): Extension<Operator>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let query = query.unwrap_or_default();
+    let field = |name| form::field(query.as_bytes(), name).trim().to_owned();
     let (events, problems) = tokio::join!(page.events(EventsRequest::default()), page.problems());
     let farm = &page.sources.farm;
     render(&FarmPage {
         frame: page.frame(&operator),
         servers: farm.all_servers(),
+        choice: farm_map::Choice {
+            filter: field("filter"),
+            label: field("label"),
+        },
         replicas: farm.replicas(),
         profiles: capacity::of_profiles(&farm.feed.view(), &page.sources.logins.profiles()),
         problems,

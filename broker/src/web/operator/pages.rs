@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use proto::operator::{CheckLoginResponse, ProfileCapacity, Replica, Server, Session};
-use proto::{LoginClient, Problem, Step};
+use proto::{LoginClient, Permission, Problem, SessionId, StaffRole, Step, Username};
 
+use super::farm_map::{Choice, Condition, FarmMap, count, load};
 use crate::operator_service::events::Events;
 use crate::operator_service::text::{
-    ago, client, details, each_host, hang, remaining, session_need, user_load,
+    ago, client, details, each_host, hang, remaining, session_need, span, user_load,
 };
 use crate::operator_service::{LoginReport, ServerState, StepRow, summary};
 
@@ -16,9 +17,22 @@ use crate::operator_service::{LoginReport, ServerState, StepRow, summary};
 #[derive(Debug)]
 pub(super) struct Frame {
     pub(super) user: String,
+    pub(super) role: StaffRole,
     pub(super) replica: String,
+    /// How many seconds of history survive a restart of this broker.
+    pub(super) history_age: u64,
     /// Unix time in seconds.
     pub(super) now: u64,
+}
+
+impl Frame {
+    pub(super) fn sees_usage(&self) -> bool {
+        self.role.allows(Permission::ReadUsage)
+    }
+
+    fn may(&self, permission: Permission) -> bool {
+        self.role.allows(permission)
+    }
 }
 
 /// A page that can't be shown, or an order that failed.
@@ -34,6 +48,7 @@ pub(super) struct ProblemPage {
 pub(super) struct FarmPage {
     pub(super) frame: Frame,
     pub(super) servers: Vec<Server>,
+    pub(super) choice: Choice,
     pub(super) replicas: Vec<Replica>,
     pub(super) profiles: Vec<ProfileCapacity>,
     pub(super) problems: Vec<Problem>,
@@ -128,6 +143,15 @@ pub(super) struct SessionPage {
     pub(super) session: Session,
 }
 
+impl SessionPage {
+    fn may_suspend(&self) -> bool {
+        let (id, user) = (&self.session.id, &self.session.user);
+        let parsed = SessionId::parse(id).ok().zip(Username::parse(user).ok());
+        let kind = parsed.and_then(|(id, user)| id.kind(&user));
+        self.frame.may(Permission::to_suspend(kind))
+    }
+}
+
 /// The servers in one state.
 struct StateCount<'a> {
     state: &'a str,
@@ -137,6 +161,16 @@ struct StateCount<'a> {
 }
 
 impl FarmPage {
+    fn map(&self) -> FarmMap<'_> {
+        FarmMap::new(&self.servers, &self.choice)
+    }
+
+    /// Returns the conditions that some server is in, with the numbers of these servers.
+    fn legend(&self) -> Vec<(Condition, usize)> {
+        let counts = Condition::ALL.map(|condition| (condition, count(&self.servers, condition)));
+        counts.into_iter().filter(|(_, count)| *count > 0).collect()
+    }
+
     /// Returns the states of the servers, by name.
     fn states(&self) -> Vec<StateCount<'_>> {
         let mut by_state = BTreeMap::new();
@@ -182,6 +216,22 @@ struct Utilisation {
     full: u32,
 }
 
+impl Utilisation {
+    fn condition(&self) -> Condition {
+        Condition::of_load(self.percent.unwrap_or(0))
+    }
+}
+
+/// Such as `2 errors, 1 warning`.
+fn severities(lines: &[(String, &Problem)]) -> String {
+    let n_errors = lines.iter().filter(|(_, it)| it.is_error()).count();
+    let counts = [(n_errors, "error"), (lines.len() - n_errors, "warning")];
+    let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+    let words =
+        counts.map(|(count, word)| format!("{count} {word}{}", if count == 1 { "" } else { "s" }));
+    Vec::from_iter(words).join(", ")
+}
+
 /// Returns the use of the resources. So that CPU bars in a table can be compared, all have the same scale:
 /// up to `busiest`, but at least to 100 %.
 fn loads(server: &Server, busiest: u32) -> [Utilisation; 2] {
@@ -200,7 +250,9 @@ fn loads(server: &Server, busiest: u32) -> [Utilisation; 2] {
 }
 
 /// Maximum number of servers of a state that are named above the table.
-const MAX_NAMED: usize = 10;
+const MAX_NAMED: usize = 5;
+/// So that the servers stay on the first screen.
+const MAX_PROBLEMS: usize = 5;
 
 #[cfg(test)]
 mod tests;

@@ -3,9 +3,9 @@
 
 use askama::Template;
 use proto::operator::{Event, Replica, Server, Session};
-use proto::{Code, Problem};
+use proto::{Code, Problem, StaffRole};
 
-use super::{DrainPage, FarmPage, Frame, ServerPage, SessionPage, UserPage, loads};
+use super::{Choice, DrainPage, FarmPage, Frame, ServerPage, SessionPage, UserPage, loads};
 use crate::operator_service::events::{Events, ReplicaEvent};
 use crate::operator_service::text::{DAY, HOUR, MINUTE};
 use crate::web::common::STYLE;
@@ -15,7 +15,9 @@ const NOW: u64 = 1_795_885_200;
 fn frame() -> Frame {
     Frame {
         user: "olga".to_owned(),
+        role: StaffRole::Operator,
         replica: "broker1".to_owned(),
+        history_age: 7 * DAY,
         now: NOW,
     }
 }
@@ -144,6 +146,7 @@ fn farm_page_names_servers_that_are_not_ready() {
     let page = FarmPage {
         frame: frame(),
         servers: farm(),
+        choice: Choice::default(),
         replicas: replicas.clone(),
         profiles: vec![
             capacity("desktop", 142, 1400, 96),
@@ -163,7 +166,7 @@ fn farm_page_names_servers_that_are_not_ready() {
         &text("farm.html", &page),
         &[
             "1 down s3 1 draining s5 1 full s7 5 ready 154 running sessions 17 suspended",
-            "error s3 no connection to agent/s3 at 10.0.0.23:7464: timeout; check on s3 that",
+            "error s3 no connection to agent/s3 at 10.0.0.23:7464: timeout What to do check on s3 that",
             "s1 ready 23 4 41 % 52 % 29 d 9 days 0.5.0",
             "s3 down had 8 running and 2 suspended sessions - - - - 29 d 16 minutes",
             "s5 draining &#34;new disks&#34;, suspends in 2 hours (2026-11-28 19:01 UTC) 4 1 11 % 24 %",
@@ -181,6 +184,7 @@ fn farm_page_names_servers_that_are_not_ready() {
     let page = FarmPage {
         frame: frame(),
         servers,
+        choice: Choice::default(),
         replicas,
         profiles: Vec::new(),
         problems: Vec::new(),
@@ -188,6 +192,123 @@ fn farm_page_names_servers_that_are_not_ready() {
     };
     let healthy = text("healthy.html", &page);
     check(&healthy, &["5 ready 110 running", "broker2 did not answer"]);
+}
+
+/// Twelve racks in three sites. The rack r3 is heavily loaded.
+fn large_farm(filter: &str, label: &str) -> FarmPage {
+    let servers = (0..500_u32).map(|number| {
+        let rack = number / 42 + 1;
+        let state = match number {
+            17 | 230 => "down",
+            301 => "not ready",
+            400..=407 => "draining",
+            _ => "ready",
+        };
+        let load = number * 37 % 70 + if rack == 3 { 28 } else { 0 };
+        let labels = format!("id={number} rack=r{rack} site=s{}", rack % 3);
+        Server {
+            labels: if number < 496 { labels } else { String::new() },
+            ..server(
+                &format!("x{number:03}"),
+                state,
+                (load / 3, 2),
+                (load / 2, load),
+                DAY,
+            )
+        }
+    });
+    let problem = |code, host: &str, text: &str| Problem::new(code, text).on_host(host);
+    let mut problems = vec![
+        problem(
+            Code::ServerDown,
+            "x017",
+            "this server went down without notice",
+        ),
+        problem(
+            Code::ServerDown,
+            "x230",
+            "this server went down without notice",
+        ),
+        problem(Code::ServerNotReady, "x301", "not ready: /tmp is full"),
+        problem(
+            Code::ProfilesDiffer,
+            "broker2",
+            "the session profiles of broker1 and broker2 differ",
+        ),
+    ];
+    let differs = "this server names no group, but the operator page the group help-desk";
+    problems.extend(
+        (100..140).map(|number| problem(Code::GroupsDiffer, &format!("x{number}"), differs)),
+    );
+    FarmPage {
+        frame: frame(),
+        servers: servers.collect(),
+        choice: Choice {
+            filter: filter.to_owned(),
+            label: label.to_owned(),
+        },
+        replicas: Vec::new(),
+        profiles: Vec::new(),
+        problems,
+        events: events(),
+    }
+}
+
+#[test]
+fn large_farm_is_a_picture_with_a_filter() {
+    let page = large_farm("", "");
+    let shown = text("large.html", &page);
+    check(
+        &shown,
+        &[
+            "3 down or not ready 8 near the limit 8 drained or stopped",
+            "rack=r1 42 servers, 1 down or not ready rack=r2 42 servers rack=r3 42 servers, 8 near the limit",
+            "rack=r12 34 servers no rack 4 servers",
+        ],
+    );
+    assert_eq!(
+        page.render().unwrap().matches("<a class=\"tile").count(),
+        500
+    );
+    let first = Vec::from_iter(page.map().rows.iter().map(|it| it.node.as_str()));
+    assert_eq!((first.len(), first[0]), (19, "x017"));
+    let by_site = text("sites.html", &large_farm("", "site"));
+    check(&by_site, &["site=s0 160 servers", "no site 4 servers"]);
+    for (filter, expected) in [
+        ("rack=r1", 42),
+        ("R1 down", 1),
+        ("x01", 10),
+        ("near-limit", 8),
+        ("failed site=s1", 1),
+        ("rack=r", 0),
+        ("x", 200),
+    ] {
+        let page = large_farm(filter, "");
+        let map = page.map();
+        assert_eq!(
+            (map.rows.len(), map.groups.len()),
+            (expected, 0),
+            "{filter}"
+        );
+    }
+    check(
+        &text("filtered.html", &large_farm("rack=r3", "")),
+        &["ready near the limit"],
+    );
+}
+
+#[test]
+fn help_desk_is_offered_no_suspension_of_kdrive() {
+    for (kind, is_offered) in [("stD", true), ("stK", false), ("stA", false)] {
+        let mut page = SessionPage {
+            frame: frame(),
+            session: session("bob", "s1", "running"),
+        };
+        page.frame.role = StaffRole::HelpDesk;
+        page.session.id = page.session.id.replace("stD", kind);
+        let shown = text("help-desk.html", &page);
+        assert_eq!(shown.contains("Ask an operator"), !is_offered, "{shown}");
+    }
 }
 
 #[test]
@@ -211,7 +332,10 @@ fn pages_of_servers_and_users_list_sessions() {
     };
     check(
         &text("user.html", &page),
-        &["&#60;script&#62;", "None since the start"],
+        &[
+            "&#60;script&#62;",
+            "None. Brokers keep these for up to 7 days",
+        ],
     );
 }
 
