@@ -21,6 +21,7 @@ mod modules;
 /// The crates of this workspace, and which other ones each may depend on.
 const OURS: &[(&str, &[&str])] = &[
     ("proto", &[]),
+    ("proto/languages", &["proto", "runtime"]),
     ("pki", &["proto", "runtime"]),
     ("pki/runtime", &["proto"]),
     ("pki/provision", &["pki", "proto", "runtime"]),
@@ -32,6 +33,7 @@ const OURS: &[(&str, &[&str])] = &[
         "agent",
         &[
             "gossip",
+            "languages",
             "logins",
             "pki",
             "proto",
@@ -41,7 +43,10 @@ const OURS: &[(&str, &[&str])] = &[
         ],
     ),
     ("agent/screen", &["agent", "proto", "runtime"]),
-    ("broker", &["gossip", "logins", "pki", "proto", "runtime"]),
+    (
+        "broker",
+        &["gossip", "languages", "logins", "pki", "proto", "runtime"],
+    ),
     (
         "broker/authservice",
         &["logins", "pki", "proto", "runtime", "shim"],
@@ -71,11 +76,27 @@ const OURS: &[(&str, &[&str])] = &[
     ),
     (
         "tests",
-        &["agent", "broker", "gossip", "pki", "proto", "runtime"],
+        &[
+            "agent",
+            "broker",
+            "gossip",
+            "languages",
+            "pki",
+            "proto",
+            "runtime",
+        ],
     ),
     (
         "tests/fuzz",
-        &["broker", "gateway", "pki", "proto", "runtime", "shim"],
+        &[
+            "broker",
+            "gateway",
+            "languages",
+            "pki",
+            "proto",
+            "runtime",
+            "shim",
+        ],
     ),
     ("deploy", &[]),
 ];
@@ -91,6 +112,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("rustls", &["pki"]),
     ("prost", &["proto"]),
     ("coset", &["proto"]),
+    ("polib", &["proto/languages"]),
     // The broker needs it to look up the groups of users, which std does not support.
     (
         "nix",

@@ -134,6 +134,7 @@ fn page_of_the_setuid_helper_contains_all_tasks() {
         "listdesktops",
         "showmessage",
         "closemessage",
+        "listlocales",
         "connectxpra",
         "startxpra",
     ];

@@ -9,12 +9,12 @@ pub mod desktops;
 pub mod file;
 pub mod program;
 
-use proto::NodeId;
 use proto::notice::Notice;
+use proto::{NodeId, Text};
 
 /// Returns the text for the user, with the date in the time zone of this server.
-fn text_of(notice: &Notice, node: &NodeId) -> String {
-    notice.text(node.short(), &runtime::local_time(notice.time))
+fn text_of(notice: &Notice, node: &NodeId) -> Text {
+    notice.text(node.short(), languages::local_time(notice.time))
 }
 
 #[cfg(test)]

@@ -220,6 +220,21 @@ impl ShimClient {
         Ok(answer == b"OK\ncrashed\n")
     }
 
+    /// Returns the locales in which the programs of a session show their messages, the preferred one first.
+    pub(crate) async fn locales(
+        &self,
+        user: &Username,
+        session: &SessionId,
+    ) -> Result<Vec<String>, ShimError> {
+        let operands = [user.as_str(), "listlocales", session.as_str()];
+        let answer = self.run(&self.listings, Kind::Probe, &operands).await?;
+        let answer = String::from_utf8_lossy(&answer);
+        let names = answer.lines().skip(1).take(MAX_LOCALES);
+        Ok(names
+            .filter_map(|name| languages::tag_of(name.split(['.', '@']).next()?))
+            .collect())
+    }
+
     /// Shows a text in a running session of `user`, and returns once it is visible. The run for a window lasts while
     /// that is open, and confirms it on its standard input.
     pub async fn show_message(
@@ -395,6 +410,8 @@ impl Drop for JobPermit {
     }
 }
 
+/// The user can set any number.
+const MAX_LOCALES: usize = 16;
 /// Low, since each run starts a dozen short processes, and users need the CPU.
 const MAX_RUNNING: usize = 4;
 /// Additions to key files are short, except in a home that does not respond. The limit is high

@@ -112,6 +112,22 @@ const CHECKS: [(&str, Check); 21] = [
     ("audit file", audit_file),
 ];
 
+fn catalogues(host: &Host) -> Vec<Problem> {
+    let directory = languages::SITE_DIRECTORY;
+    let (known, mut problems) = languages::Languages::load(directory.as_ref());
+    let wanted = &host.config.frontends.branding.language;
+    if known.find(wanted).is_none() {
+        let text = format!("there is no catalogue for {wanted:?}, so English is used");
+        let problem = Problem::wrong_setting(&host.origin.config_file, text).as_warning();
+        problems.push(Problem {
+            section: Some("http".to_owned()),
+            key: Some("page-language".to_owned()),
+            ..problem.with_remedy(format!("write en, de, es or fr, or add one to {directory}"))
+        });
+    }
+    problems
+}
+
 /// Returns the checks of a running replica.
 pub(crate) fn of_replica(host: &Host) -> Checks {
     let mut checks = Checks::default();
@@ -128,6 +144,10 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
         let mut problems = gateway_files(&with_gateway.reloaded());
         problems.retain(|problem| !problem.is_note());
         problems
+    });
+    let with_languages = host.clone();
+    checks.add("languages", Schedule::NORMAL, move || {
+        catalogues(&with_languages.reloaded())
     });
     let with_pam = host.clone();
     checks.add("refused logins", Schedule::URGENT, move || {
@@ -153,6 +173,7 @@ pub(crate) fn problems(host: &Host) -> Vec<Problem> {
     let found = CHECKS.iter().filter_map(|(_, check)| check(host));
     found
         .chain(gateway_files(host))
+        .chain(catalogues(host))
         .chain(refused_logins(host))
         .collect()
 }

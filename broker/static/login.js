@@ -1,6 +1,7 @@
 // Sends the form of a login over a WebSocket, so that PAM can ask further questions. Without one, the form is posted.
 
 import { create, Prompts, sendForm } from "./prompts.js";
+import { tr } from "./texts.js";
 
 // Three heartbeats of the broker.
 const SILENCE_TIMEOUT = 15_000;
@@ -41,12 +42,12 @@ function logIn(fields) {
     clearTimeout(timer);
     timer = setTimeout(() => end(atLoss), limit);
   };
-  const cancel = create("button", { type: "button", textContent: "Cancel" });
+  const cancel = create("button", { type: "button", textContent: tr("Cancel") });
   cancel.onclick = () => end(() => showForm([], prompts));
   prompts.element.append(cancel);
 
   socket.addEventListener("open", () => {
-    atLoss = () => showForm(["The connection to the broker was lost. Try again."], prompts);
+    atLoss = () => showForm([tr("The connection to the broker was lost. Try again.")], prompts);
     sendForm(socket, fields);
     expectMessage(SILENCE_TIMEOUT);
   }, { signal });

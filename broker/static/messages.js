@@ -3,6 +3,8 @@
 //
 // A page also meets brokers and servers of older versions, which lack the optional fields.
 
+/** @typedef {{ id: string, values: { [name: string]: Text } }} Sentence */
+/** Sentences to translate, and words to show as they are. @typedef {(string | Sentence)[]} Text */
 /** @typedef {{ server: string, session: string }} Place */
 /** Without a profile, it needs another client. @typedef {{ name: string, session: string, profile: string | null }} OtherSession */
 /** What the user can do after an end. @typedef {"retry" | "login" | "open" | "start"} NextAction */
@@ -37,7 +39,7 @@
  * @typedef {MenuEntry
  *   | { is: "windows", windows: ListedWindow[] }
  *   | { is: "menu", n_entries: number }
- *   | { is: "failed", text: string }} ApplicationMessage
+ *   | { is: "failed", text: string, message?: Text }} ApplicationMessage
  */
 
 /**
@@ -57,8 +59,8 @@
  *   | { is: "stored", folder: string }
  *   | { is: "opened", size: number }
  *   | { is: "done" }
- *   | { is: "closed", crc32: number, warning?: string | null }
- *   | { is: "failed", text: string }} FileReply
+ *   | { is: "closed", crc32: number, warning?: string | null, message?: Text | null }
+ *   | { is: "failed", text: string, message?: Text }} FileReply
  */
 
 export {};

@@ -1,5 +1,7 @@
 // Shows what PAM or sshd says during a login, and sends the answers.
 
+import { tr } from "./texts.js";
+
 /** @typedef {import("./messages.js").Prompt} Prompt */
 
 /** The field for each kind of question. @type {Record<string, { type: string, autocomplete: string } | undefined>} */
@@ -50,13 +52,13 @@ export class Prompts {
   /** @param {Prompt} prompt */
   show({ kind, text, server }) {
     this.#source.hidden = !server;
-    this.#source.textContent = `From the server ${server}:`;
+    this.#source.textContent = tr("From the server {server}:", { server: server ?? "" });
     const field = FIELDS[kind];
     if (field) {
       const input = create("input", { id: "answer", autocapitalize: "none", spellcheck: false });
       Object.assign(input, field);
-      const label = create("label", { htmlFor: input.id, textContent: text || "Answer" });
-      this.#question.replaceChildren(label, input, create("button", { className: "main", textContent: "Continue" }));
+      const label = create("label", { htmlFor: input.id, textContent: text || tr("Answer") });
+      this.#question.replaceChildren(label, input, create("button", { className: "main", textContent: tr("Continue") }));
       input.focus();
       return;
     }
@@ -71,6 +73,6 @@ export class Prompts {
   }
 
   #wait() {
-    this.#question.replaceChildren(create("progress", { ariaLabel: "Waiting for the login" }));
+    this.#question.replaceChildren(create("progress", { ariaLabel: tr("Waiting for the login") }));
   }
 }

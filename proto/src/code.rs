@@ -124,6 +124,9 @@ codes! {
     CaUnreachable = "ca-unreachable", Warning, stops_logins: false,
         Always("start x2gobroker-ca there; if the CA has moved, run x2gobroker-join with a new token; if its host is lost, \
                 run on the broker with the spare: x2gobrokerctl promote");
+    /// A catalogue of the site has a mistake, so users see another text in place of that entry.
+    CatalogueWrong = "catalogue-wrong", Warning, stops_logins: false,
+        General("correct or remove the entry");
     /// The certificate of a member has expired.
     CertificateExpired = "certificate-expired", Error, stops_logins: false,
         General("on this host, see: journalctl -eu x2gobroker-renew");

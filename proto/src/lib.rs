@@ -39,6 +39,7 @@ pub mod sshd;
 mod staff;
 mod start;
 mod step;
+pub mod text;
 mod tunnel;
 pub mod usage;
 mod user;
@@ -90,6 +91,7 @@ pub use start::{
     Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED, StartReport,
 };
 pub use step::{Outcome, ReportedStep, Step, StepResult};
+pub use text::Text;
 pub use tunnel::{ANY_DISPLAY, MAX_TUNNEL_MESSAGE, TUNNEL_PROOF_LIFE, gateway_audience};
 pub use user::{BrokerUser, Username, UsernameError, is_same_user, split_domain};
 

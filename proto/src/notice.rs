@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use crate::v1::notice::{Cause, Kind};
-use crate::{Session, SessionId, SessionProfileId, Username, controls_display, reason_line, v1};
+use crate::{
+    Session, SessionId, SessionProfileId, Text, Username, controls_display, reason_line, text, v1,
+};
 
 /// Something that the user of a session is told.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,47 +69,51 @@ impl Notice {
     }
 
     /// Returns the text for the user. `time` is [`Self::time`] as a date.
-    pub fn text(&self, server: &str, time: &str) -> String {
-        let because = match self.cause {
-            Cause::Operator => " by an administrator",
-            Cause::Drain => ", because the server was taken out of service",
-            Cause::Limit => ", because you had not used it for a long time",
-            Cause::FullServer => {
-                ", because the server was full and you had not used it for a long time"
-            }
-            Cause::Idle => ", because you had not used the keyboard or the mouse for a while",
-            Cause::User => " at your request",
-            Cause::TakeOver => ", because you logged in with another client",
-            Cause::Crash => ", because its X server crashed or was killed",
-            Cause::Unspecified => "",
-        };
+    pub fn text(&self, server: &str, time: Text) -> Text {
         let text = match (self.kind, self.cause) {
-            (Kind::Message | Kind::Unspecified, _) => String::new(),
-            (Kind::WillEnd, Cause::Limit) => format!(
+            (Kind::Message | Kind::Unspecified, _) => Text::default(),
+            (Kind::WillEnd, Cause::Limit) => text!(
                 "Your suspended session on {server} will be ended on {time}, because you have not used it for a \
-                 long time. Resume it before then to keep it."
+                 long time. Resume it before then to keep it.",
+                server,
+                time
             ),
-            (Kind::WillEnd, Cause::FullServer) => format!(
+            (Kind::WillEnd, Cause::FullServer) => text!(
                 "Your suspended session on {server} may be ended after {time} if that server is full. Resume it \
-                 before then to keep it."
+                 before then to keep it.",
+                server,
+                time
             ),
-            (Kind::WillEnd, _) => format!(
-                "Your sessions on {server} will be ended on {time}. Save your work and log out before then."
+            (Kind::WillEnd, _) => text!(
+                "Your sessions on {server} will be ended on {time}. Save your work and log out before then.",
+                server,
+                time
             ),
-            (Kind::WillSuspend, Cause::Idle) => format!(
+            (Kind::WillSuspend, Cause::Idle) => text!(
                 "This session will be suspended on {time}, unless you use the keyboard or the mouse. Your programs \
-                 keep running."
+                 keep running.",
+                time
             ),
-            (Kind::WillSuspend, _) => format!(
+            (Kind::WillSuspend, _) => text!(
                 "Your sessions on {server} will be suspended on {time}, until the server is back in service. \
-                 Save your work before then."
+                 Save your work before then.",
+                server,
+                time
             ),
-            (Kind::Suspended, _) => {
-                format!("Your session on {server} was suspended on {time}{because}.")
-            }
-            (Kind::Ended, _) => format!("Your session on {server} was ended on {time}{because}."),
+            (Kind::Suspended, cause) => text!(
+                "Your session on {server} was suspended on {time}.",
+                server,
+                time
+            )
+            .then(cause.text()),
+            (Kind::Ended, cause) => text!(
+                "Your session on {server} was ended on {time}.",
+                server,
+                time
+            )
+            .then(cause.text()),
         };
-        format!("{} {text}", self.message).trim().to_owned()
+        Text::from(self.message.trim()).then(text)
     }
 
     /// Returns the cause, for operators.
@@ -172,6 +178,23 @@ impl Kind {
 }
 
 impl Cause {
+    /// Returns the sentence that follows the news of a suspension or an end.
+    fn text(self) -> Option<Text> {
+        Some(match self {
+            Self::Operator => text!("An administrator ordered that."),
+            Self::Drain => text!("The server was taken out of service."),
+            Self::Limit => text!("You had not used it for a long time."),
+            Self::FullServer => {
+                text!("The server was full, and you had not used the session for a long time.")
+            }
+            Self::Idle => text!("You had not used the keyboard or the mouse for a while."),
+            Self::User => text!("You had asked for that."),
+            Self::TakeOver => text!("You had logged in with another client."),
+            Self::Crash => text!("Its X server crashed or was killed."),
+            Self::Unspecified => return None,
+        })
+    }
+
     /// Returns its name in the audit log and for scripts, such as `take-over`.
     pub fn name(self) -> String {
         self.as_str_name().to_lowercase().replace('_', "-")
@@ -200,7 +223,9 @@ mod tests {
             let sent = wire(kind.into(), &"x".repeat(MAX_DRAIN_MESSAGE_BYTES));
             let notice = Notice::from_wire(&sent).unwrap();
             assert_eq!(v1::Notice::from(&notice), sent);
-            let text = notice.text(&"s".repeat(63), "2026-12-28 18:00 UTC+05:45");
+            let text = notice
+                .text(&"s".repeat(63), "2026-12-28 18:00 UTC+05:45".into())
+                .to_string();
             assert!(text.len() <= MAX_MESSAGE_BYTES, "{text}");
         }
     }
@@ -210,6 +235,6 @@ mod tests {
         assert_eq!(Notice::from_wire(&wire(99, "")), None);
         assert_eq!(Notice::from_wire(&wire(1, &"x".repeat(501))), None);
         let notice = Notice::from_wire(&wire(1, "a\u{202e}b\nc")).unwrap();
-        assert_eq!(notice.text("s1", "now"), "a b c");
+        assert_eq!(notice.text("s1", "now".into()).to_string(), "a b c");
     }
 }

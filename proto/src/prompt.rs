@@ -3,14 +3,16 @@
 use prost::Message as _;
 
 use crate::reason::controls_display;
-use crate::v1;
 pub use crate::v1::PromptKind;
+use crate::{Text, v1};
 
 /// A question or a message. Its text is short, and has no control characters but line ends.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prompt {
     kind: PromptKind,
     text: String,
+    /// The ID of a text of ours; empty for one of PAM or sshd.
+    id: String,
 }
 
 impl Prompt {
@@ -20,7 +22,21 @@ impl Prompt {
         Self {
             kind,
             text: text.trim().to_owned(),
+            id: String::new(),
         }
+    }
+
+    /// For a sentence of ours without values, which the page shows in its user's language.
+    pub fn own(kind: PromptKind, text: &Text) -> Self {
+        let id = text.to_string();
+        Self {
+            id: id.clone(),
+            ..Self::new(kind, &id)
+        }
+    }
+
+    pub fn id(&self) -> &str {
+        &self.id
     }
 
     /// Returns a question. Only its words tell what it is for; they are English, since sshd and the authservice have no
@@ -86,15 +102,18 @@ impl Prompt {
 
 impl From<v1::PamPrompt> for Prompt {
     fn from(wire: v1::PamPrompt) -> Self {
-        Self::new(wire.kind(), &wire.text)
+        let plain = Self::new(wire.kind(), &wire.text);
+        let id = wire.id.chars().take(MAX_CHARS).collect();
+        Self { id, ..plain }
     }
 }
 
 impl From<Prompt> for v1::PamPrompt {
-    fn from(Prompt { kind, text }: Prompt) -> Self {
+    fn from(Prompt { kind, text, id }: Prompt) -> Self {
         Self {
             kind: kind.into(),
             text,
+            id,
         }
     }
 }

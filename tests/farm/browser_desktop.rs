@@ -6,6 +6,7 @@ mod ends;
 pub(crate) mod files;
 mod folders;
 mod keys;
+mod languages;
 mod refusals;
 mod reloads;
 mod server_rules;

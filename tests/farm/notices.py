@@ -48,7 +48,7 @@ def main(url, new, folder=None):
     browser.type("password", new)
     browser.click("Log in")
     browser.wait_for("Farm: Your session on s1 was ended")
-    assert "because the server was taken out of service" in browser.text(), browser.text()
+    assert "The server was taken out of service." in browser.text(), browser.text()
     browser.picture("outcomes", *PHONE)
     browser.driver.quit()
     print("done", flush=True)

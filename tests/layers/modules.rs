@@ -250,6 +250,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         "proto/src",
         &[
             "v1",
+            "text",
             "spelling",
             "sshd",
             "normal_form",

@@ -74,7 +74,7 @@ test("names are read as UTF-8", () => assert.equal(readable("caf\xc3\xa9 \xff"),
 
 test("answers that make no sense end a transfer", async () => {
   const site = connect(() => ({ is: "opened", size: "5" }));
-  await assert.rejects(site.transfers.download(FILE, null, site.watcher), /wrong size/);
+  await assert.rejects(site.transfers.download(FILE, null, site.watcher), /wrong answer/);
   await assert.rejects(site.transfers.list(null, ""), /wrong answer/);
   const { transfers } = connect(() => {});
   const listing = transfers.list(null, "");

@@ -3,9 +3,10 @@
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use proto::SessionId;
 use proto::screen::Locales;
+use proto::{Text, text};
 use serde::Serialize;
 use tokio::runtime::Handle;
 
@@ -35,7 +36,9 @@ enum ApplicationMessage<'a> {
     },
     Entry(&'a Application),
     Failed {
+        /// For pages up to version 0.5.0.
         text: String,
+        message: Text,
     },
 }
 
@@ -94,7 +97,10 @@ fn serve_menu(
 ) -> Result<()> {
     let runtime_dir = RuntimeDir::open()?;
     let menu = runtime.block_on(published::list(locales, runtime_dir.new_folder()?.path()));
-    let menu = menu.context("The applications can't be listed")?;
+    let menu = menu.map_err(|error| {
+        let details = text!("Details: {details}.", details = format!("{error:#}"));
+        text!("The applications can't be listed.").then(details)
+    })?;
     send(
         output,
         &ApplicationMessage::Menu {
@@ -114,8 +120,11 @@ fn serve_menu(
 }
 
 fn failure(error: &anyhow::Error) -> ApplicationMessage<'static> {
+    let message = error.downcast_ref::<Text>().cloned();
+    let message = message.unwrap_or_else(|| format!("{error:#}.").into());
     ApplicationMessage::Failed {
-        text: format!("{error:#}."),
+        text: message.to_string(),
+        message,
     }
 }
 

@@ -6,6 +6,7 @@ mod archive;
 mod download;
 mod folders;
 mod permissions;
+mod reason;
 mod snapshot;
 mod upload;
 mod zip;
@@ -15,9 +16,10 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use nix::sys::stat::Mode;
 use proto::screen::Files;
+use proto::{Text, text};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -25,6 +27,7 @@ use super::frames::{Channel, Output};
 use super::idle::TransferActivity;
 use download::Download;
 use folders::{Listing, RawPath};
+use reason::{for_older_pages, reason_of};
 pub(super) use upload::Leftover;
 use upload::{Fingerprint, Slot, Upload};
 
@@ -101,10 +104,13 @@ enum FileReply {
         crc32: u32,
         /// What the download lacks, for the user.
         warning: Option<String>,
+        /// The same, for a page that translates it.
+        message: Option<Text>,
     },
     /// With the reason, for the user. The transfer has ended.
     Failed {
         text: String,
+        message: Text,
     },
 }
 
@@ -167,24 +173,25 @@ impl FileServer {
         let answer = match channel {
             Channel::FileData => self.write(content),
             _ => serde_json::from_slice(content)
-                .or(Err(anyhow::anyhow!(
-                    "The server does not understand this page"
-                )))
+                .or(Err(anyhow::anyhow!(text!(
+                    "The server does not understand this page."
+                ))))
                 .and_then(|command| self.handle(command)),
         };
         answer.unwrap_or_else(|error| {
-            let reason = error.root_cause().to_string();
-            let text = reason.split(" (os error").next().unwrap_or_default();
-            FileReply::Failed {
-                text: text.to_owned(),
-            }
+            let message = reason_of(&error);
+            let text = for_older_pages(&message);
+            FileReply::Failed { text, message }
         })
     }
 
     fn handle(&mut self, command: FileCommand) -> Result<FileReply> {
         // A list may come in the middle of a transfer. After any other order, the transfer goes on only if that succeeds.
         if let FileCommand::List { folder, filter } = command {
-            ensure!(self.allowed.allows_download, FORBIDDEN);
+            ensure!(
+                self.allowed.allows_download,
+                text!("This desktop does not allow that.")
+            );
             let folder = folder.map_or_else(folders::home, |folder| Ok(folder.0))?;
             return Ok(FileReply::Listed(Listing::read(&folder, &filter)?));
         }
@@ -231,21 +238,29 @@ impl FileServer {
                 Ok(FileReply::Data(bytes))
             }
             (FileCommand::Close, Transfer::Download(download)) => {
-                let (crc32, warning) = download.close()?;
-                Ok(FileReply::Closed { crc32, warning })
+                let (crc32, message) = download.close()?;
+                let warning = message.as_ref().map(for_older_pages);
+                Ok(FileReply::Closed {
+                    crc32,
+                    warning,
+                    message,
+                })
             }
             (FileCommand::Close, _) => Ok(FileReply::Done),
             (
                 FileCommand::List { .. } | FileCommand::Finish { .. } | FileCommand::Read { .. },
                 _,
             ) => {
-                bail!(NO_TRANSFER)
+                bail!(text!("The transfer has ended."))
             }
         }
     }
 
     fn begin_download(&mut self, open: impl FnOnce() -> Result<Download>) -> Result<FileReply> {
-        ensure!(self.allowed.allows_download, FORBIDDEN);
+        ensure!(
+            self.allowed.allows_download,
+            text!("This desktop does not allow that.")
+        );
         let download = open()?;
         let size = download.size();
         self.transfer = Transfer::Download(download);
@@ -257,7 +272,10 @@ impl FileServer {
         &mut self,
         Destination { folder, subfolders }: Destination,
     ) -> Result<(RawPath, File)> {
-        ensure!(self.allowed.allows_upload, FORBIDDEN);
+        ensure!(
+            self.allowed.allows_upload,
+            text!("This desktop does not allow that.")
+        );
         let folder = folder.map_or_else(folders::desktop, |folder| Ok(folder.0))?;
         let last = upload::create_folders(&folder, &subfolders, self.umask())?;
         Ok((RawPath(folder), last))
@@ -275,15 +293,13 @@ impl FileServer {
             Transfer::Upload(upload) => Some(upload),
             Transfer::None | Transfer::Download(..) => None,
         };
-        let mut upload = upload.context(NO_TRANSFER)?;
+        let mut upload = upload.ok_or_else(|| text!("The transfer has ended."))?;
         upload.write(bytes)?;
         self.transfer = Transfer::Upload(upload);
         Ok(FileReply::Done)
     }
 }
 
-const FORBIDDEN: &str = "This desktop does not allow that";
-const NO_TRANSFER: &str = "The transfer has ended";
 /// More than the page sends before it waits for an answer, so that keys never wait for the disk.
 const MAX_WAITING: usize = 64;
 const MAX_READ_BYTES: usize = 256 * 1024;

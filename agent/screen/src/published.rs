@@ -9,6 +9,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use proto::screen::Locales;
+use proto::text;
 use proto::{SessionId, SessionKind, icon_url, reason_line};
 use serde::Serialize;
 
@@ -76,19 +77,17 @@ impl Application {
     ) -> Result<()> {
         let line = format!(
             "X2GO_SESSION={} {} DISPLAY=:{display} setsid sh -c {} &>/dev/null & sleep 1; kill -0 $! 2>/dev/null || wait $! || \
-             case $? in 127) echo it is not installed ;; *) echo it has ended with an error ;; esac",
+             echo $?",
             quote(&[session.as_str()]),
             sound::environment(session, SessionKind::Published),
             quote(&[&self.command]),
         );
-        let why = login::run(&self.name, &line, folder).await?;
-        anyhow::ensure!(
-            why.is_empty(),
-            "{} can't be started: {}",
-            self.name,
-            why.trim()
-        );
-        Ok(())
+        let name = self.name.as_str();
+        match login::run(name, &line, folder).await?.trim() {
+            "" => Ok(()),
+            "127" => Err(text!("{name} can't be started: it is not installed.", name).into()),
+            _ => Err(text!("{name} can't be started: it has ended with an error.", name).into()),
+        }
     }
 }
 

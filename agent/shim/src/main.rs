@@ -159,6 +159,7 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
             Program::Screen,
             &["--idle-time", &display.number().to_string()],
         ),
+        Task::ListLocales(id) => run(Program::ShowMessage, &[id.as_str(), "", "locales"]),
         Task::CloseMessage(id, text) => {
             run(Program::ShowMessage, &[id.as_str(), text.as_str(), "close"])
         }

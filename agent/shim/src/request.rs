@@ -50,6 +50,8 @@ pub enum Task {
     KillSession(SessionId),
     /// Prints whether a session of the user has crashed, and frees its display. x2gobroker does not have this task.
     CheckCrash(SessionId),
+    /// Prints the locales of a session of the user, the preferred one first. x2gobroker does not have this task.
+    ListLocales(SessionId),
     /// Has x2goserver record that a session has suspended itself.
     RecordSuspension(SessionId),
     /// Ends an xpra session of the user. x2gobroker does not have this task.
@@ -154,6 +156,10 @@ impl Task {
             b"checkcrash" => {
                 let [id] = exactly(rest)?;
                 Ok(Self::CheckCrash(SessionId::parse(user, id)?))
+            }
+            b"listlocales" => {
+                let [id] = exactly(rest)?;
+                Ok(Self::ListLocales(SessionId::parse(user, id)?))
             }
             b"recordsuspension" => {
                 let [id] = exactly(rest)?;

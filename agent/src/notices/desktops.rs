@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use languages::SiteLanguages;
 use proto::notice::{Cause, Kind, MAX_MESSAGE_BYTES, Notice};
-use proto::{NodeId, Session, SessionId, SessionKind, SessionState, Username};
+use proto::{NodeId, Session, SessionId, SessionKind, SessionState, Text, Username};
 use runtime::{Clock, locked};
 use shim::request::Message;
+use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -27,6 +29,9 @@ pub struct Desktops {
     clock: Clock,
     attempts: Arc<Mutex<Attempts>>,
     open_warnings: Arc<Mutex<BTreeSet<Showing>>>,
+    languages: SiteLanguages,
+    /// The locales of each session, once they are known.
+    locales: Arc<Mutex<BTreeMap<SessionId, Locales>>>,
 }
 
 /// The numbers of sessions in which a message was and was not shown.
@@ -35,6 +40,8 @@ pub struct Shown {
     pub shown: u32,
     pub failed: u32,
 }
+
+type Locales = Arc<OnceCell<Vec<String>>>;
 
 /// The attempts to show each notice in each session.
 type Attempts = BTreeMap<(u64, SessionId), Tried>;
@@ -50,7 +57,7 @@ struct Tried {
 struct Showing {
     user: Username,
     session: SessionId,
-    text: String,
+    text: Text,
 }
 
 impl Desktops {
@@ -62,6 +69,8 @@ impl Desktops {
             clock,
             attempts: Arc::default(),
             open_warnings: Arc::default(),
+            languages: SiteLanguages::new(languages::SITE_DIRECTORY),
+            locales: Arc::default(),
         }
     }
 
@@ -143,6 +152,7 @@ impl Desktops {
             snapshot.notices.contains_key(id)
                 && snapshot.sessions.get(session).is_some_and(can_show)
         });
+        locked(&self.locales).retain(|session, _| snapshot.sessions.contains_key(session));
         let now = Instant::now();
         let mut due = BTreeMap::<Showing, Vec<Notice>>::new();
         let unseen = snapshot
@@ -176,7 +186,7 @@ impl Desktops {
     }
 
     /// Returns the text of a notice. A message that has waited for its user begins with its date.
-    fn dated_text(&self, notice: &Notice) -> String {
+    fn dated_text(&self, notice: &Notice) -> Text {
         let text = text_of(notice, &self.node);
         let age = self
             .clock
@@ -186,7 +196,7 @@ impl Desktops {
         let dated = format!("{}: {text}", runtime::local_time(notice.time));
         let is_late = notice.kind == Kind::Message && age >= LATE.as_secs();
         if is_late && dated.len() <= MAX_MESSAGE_BYTES {
-            dated
+            dated.into()
         } else {
             text
         }
@@ -194,12 +204,9 @@ impl Desktops {
 
     /// Returns whether the session has confirmed that it shows the text.
     async fn show(self, showing: Showing, notices: Vec<Notice>) -> bool {
-        let Showing {
-            user,
-            session,
-            text,
-        } = &showing;
-        let shown = timeout(SHOW_TIMEOUT, self.shim.show_message(user, session, text)).await;
+        let Showing { user, session, .. } = &showing;
+        let text = self.translate(&showing).await;
+        let shown = timeout(SHOW_TIMEOUT, self.shim.show_message(user, session, &text)).await;
         if let Err(error) = shown.unwrap_or(Err(ShimError::TimedOut)) {
             let error = runtime::chain_text(&error);
             tracing::warn!(%user, %session, error, "a message was not shown");
@@ -240,20 +247,41 @@ impl Desktops {
     }
 
     /// Returns whether it has succeeded.
-    async fn close(
-        self,
-        Showing {
-            user,
-            session,
-            text,
-        }: Showing,
-    ) -> bool {
-        let closed = self.shim.close_message(&user, &session, &text).await;
+    async fn close(self, showing: Showing) -> bool {
+        let Showing { user, session, .. } = &showing;
+        let text = self.translate(&showing).await;
+        let closed = self.shim.close_message(user, session, &text).await;
         if let Err(error) = &closed {
             let error = runtime::chain_text(error);
             tracing::warn!(%user, %session, error, "a withdrawn warning was not closed");
         }
         closed.is_ok()
+    }
+
+    /// Returns the text in the language of its session. English is better than no notice, so any fault leads to that.
+    async fn translate(
+        &self,
+        Showing {
+            user,
+            session,
+            text,
+        }: &Showing,
+    ) -> String {
+        let translating = async {
+            let known = Arc::clone(locked(&self.locales).entry(session.clone()).or_default());
+            let locales = known.get_or_try_init(|| self.shim.locales(user, session));
+            let locales = timeout(LOCALE_TIMEOUT, locales).await.ok()?.ok()?;
+            let all = self.languages.current().await;
+            let catalogue = locales
+                .iter()
+                .find_map(|it| all.find(it))
+                .or(all.find("en"))?;
+            Some(catalogue.render(text)).filter(|it| Message::parse(it.as_bytes()).is_ok())
+        };
+        if text.is_verbatim() {
+            return text.to_string();
+        }
+        translating.await.unwrap_or_else(|| text.to_string())
     }
 
     fn showing(&self, notice: &Notice, session: &SessionId) -> Showing {
@@ -304,6 +332,7 @@ async fn meant_by<'a>(
 
 /// With the lookup of a name, less than the limit of a request.
 const SHOW_TIMEOUT: Duration = Duration::from_secs(15);
+const LOCALE_TIMEOUT: Duration = Duration::from_secs(10);
 /// By then, the window of an earlier message has closed.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 const MAX_ATTEMPTS: u32 = 5;

@@ -69,7 +69,12 @@ impl NoticeProgram {
         let mut told = BTreeSet::new();
         while let Some(notice) = self.next() {
             let is_routine = matches!(notice.cause, Cause::User | Cause::TakeOver | Cause::Idle);
-            if !is_routine && told.insert((notice.user.clone(), text_of(&notice, &self.node))) {
+            if !is_routine
+                && told.insert((
+                    notice.user.clone(),
+                    text_of(&notice, &self.node).to_string(),
+                ))
+            {
                 self.pass_on(&notice, failed).await;
             }
             self.passed_on.send_replace(notice.id);
@@ -94,7 +99,10 @@ impl NoticeProgram {
     async fn pass_on(&self, notice: &Notice, failed: &mut Failed) {
         let Some(path) = &self.path else { return };
         let earlier = failed.remove(&notice.id);
-        if let Err(error) = self.call(path, notice, &text_of(notice, &self.node)).await {
+        if let Err(error) = self
+            .call(path, notice, &text_of(notice, &self.node).to_string())
+            .await
+        {
             let error = format!("{error:#}");
             tracing::warn!(user = %notice.user, error, "notice_program has failed");
             let pause = earlier.map_or(FIRST_PAUSE, |failure| failure.pause * 2);

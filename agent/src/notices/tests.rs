@@ -214,7 +214,7 @@ async fn only_a_session_without_an_ordered_or_normal_end_has_crashed() {
 
 #[tokio::test]
 async fn warning_closes_with_its_cause_also_after_a_restart() {
-    let server = Server::start(Clock::system(), r#"echo "$2" >>"${0%/*}/ran""#).await;
+    let server = Server::start(Clock::system(), r#"echo "$2" >>"${0%/*}/ran"; echo OK"#).await;
     let inventory = &server.inventory;
     let id = server.session("alice", "R");
     inventory.refresh().await;
@@ -239,7 +239,7 @@ async fn warning_closes_with_its_cause_also_after_a_restart() {
     }]);
     let mut tasks = JoinSet::new();
     tasks.spawn(desktops.run(server.stop.clone()));
-    let mut ran = vec!["closemessage"];
+    let mut ran = vec!["closemessage", "listlocales"];
     server.wait_until_ran(&ran).await;
 
     for (warnings, task) in [

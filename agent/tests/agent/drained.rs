@@ -35,7 +35,7 @@ fn wait_until_ran(site: &LoopbackSite, expected: &[&str]) {
         let text = fs::read_to_string(site.path("ran")).unwrap_or_default();
         let mut ran: Vec<&str> = text
             .lines()
-            .filter(|line| !line.ends_with(" showmessage") && !line.ends_with(" closemessage"))
+            .filter(|line| !line.ends_with("message") && !line.ends_with(" listlocales"))
             .collect();
         ran.sort_unstable();
         Progress::when(ran == expected, || format!("{ran:?}"))

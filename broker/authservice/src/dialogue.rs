@@ -139,7 +139,10 @@ impl PromptSender<'_> {
             if prompt.needs_answer() {
                 if !self.enter_lobby().await {
                     warn!("too many logins wait for a person, so one was refused; see --waiting");
-                    self.send(&Prompt::new(PromptKind::Error, CROWDED)).await;
+                    let text = proto::text!(
+                        "Too many people are logging in right now. Try again in a minute."
+                    );
+                    self.send(&Prompt::own(PromptKind::Error, &text)).await;
                     return Ok(PamVerdict::Unavailable.into());
                 }
                 self.stage = Stage::Asked;
@@ -178,7 +181,6 @@ impl PromptSender<'_> {
 
 /// A refusal of a password takes no longer: pam_unix waits for one to three seconds.
 pub(crate) const QUICK: Duration = Duration::from_millis(3500);
-const CROWDED: &str = "Too many people are logging in right now. Try again in a minute.";
 
 #[cfg(test)]
 mod tests {

@@ -102,6 +102,7 @@ impl BrokerSet {
         });
         let for_browsers = user::router(UserPage {
             gate: PageGate::for_users(&broker),
+            languages: languages::SiteLanguages::new(languages::SITE_DIRECTORY),
             feed: self.services.feed.clone(),
             clock: self.services.clock.clone(),
             desktops: DesktopServices {

@@ -7,12 +7,17 @@ use super::raw::RawConfig;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Branding {
-    pub title: String,
+    /// None for the default, which is translated.
+    pub title: Option<String>,
     pub logo: Option<Logo>,
     pub color: Option<Color>,
     /// Plain text, which is shown before the login.
     pub notice: String,
     pub help_url: Option<String>,
+    /// The tag of the language for browsers that ask for none of ours.
+    pub language: String,
+    /// Whether all users get that language.
+    pub is_language_fixed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,11 +29,15 @@ pub struct Logo {
 impl Branding {
     pub(super) fn build(raw: &mut RawConfig<'_>) -> Self {
         Self {
-            title: raw.text("http", "page-title").to_owned(),
+            title: raw
+                .entry("http", "page-title")
+                .map(|key| key.value().to_owned()),
             logo: logo(raw),
             color: color(raw),
             notice: raw.text("http", "login-notice").trim().to_owned(),
             help_url: help_url(raw),
+            language: raw.text("http", "page-language").to_owned(),
+            is_language_fixed: raw.flag("http", "page-language-fixed"),
         }
     }
 }

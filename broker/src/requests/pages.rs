@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use proto::screen::{ByKeyType, LoginKeyType};
 use proto::v1::{LoginProof, SignOnAnswer, SignOnCallback};
-use proto::{BrokerUser, NodeId, PublicKey, Secret, SessionRecord, Username};
+use proto::{BrokerUser, NodeId, PublicKey, Secret, SessionRecord, Text, Username, text};
 use tracing::{info, warn};
 
 use super::login::log_in;
@@ -59,25 +59,40 @@ pub struct Desktop {
     pub proof: Option<LoginProof>,
 }
 
-/// Why a browser gets no desktop. The texts are for users.
+/// Why a browser gets no desktop.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.text())]
 pub enum NoDesktop {
-    #[error("You are no longer logged in.")]
     LoggedOut,
-    #[error("Your login can't be checked at the moment.")]
     Unchecked,
-    #[error("You may not open this desktop in a browser.")]
     NoSuchProfile,
-    #[error("The limit on sessions is reached; end one of yours, or try again later.")]
     Limit,
-    #[error("Your desktop is on {0}, which does not answer at the moment.")]
     Waiting(NodeId),
-    #[error(
-        "No server can show this desktop in a browser at the moment. Try again later, or ask your administrator."
-    )]
     NoServer,
-    #[error("This desktop has ended, or only X2Go Client can resume it.")]
     NoSuchSession,
+}
+
+impl NoDesktop {
+    pub fn text(&self) -> Text {
+        match self {
+            Self::LoggedOut => text!("You are no longer logged in."),
+            Self::Unchecked => text!("Your login can't be checked at the moment."),
+            Self::NoSuchProfile => text!("You may not open this desktop in a browser."),
+            Self::Limit => {
+                text!("The limit on sessions is reached; end one of yours, or try again later.")
+            }
+            Self::Waiting(node) => text!(
+                "Your desktop is on {server}, which does not answer at the moment.",
+                server = node.as_str()
+            ),
+            Self::NoServer => text!(
+                "No server can show this desktop in a browser at the moment. Try again later, or ask your administrator."
+            ),
+            Self::NoSuchSession => {
+                text!("This desktop has ended, or only X2Go Client can resume it.")
+            }
+        }
+    }
 }
 
 impl From<WhyDenied> for NoDesktop {

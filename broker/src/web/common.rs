@@ -1,13 +1,15 @@
 //! What the pages for browsers share: the login, styles, and the protection against other web sites.
 
+mod language;
 mod login;
 mod modules;
 mod protection;
 mod render;
 mod socket;
 
+pub use language::Language;
 pub(super) use login::{
-    EXPIRED, LoginPage, UNCHECKED, credentials_of, is_encrypted, login_scripts, login_socket,
+    LoginPage, credentials_of, expired, is_encrypted, login_scripts, login_socket, unchecked,
 };
 pub(super) use modules::{join_modules, module};
 pub(super) use protection::{is_from_other_site, policy_for_inline_script, protect};

@@ -25,8 +25,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::requests::{Desktop, NoDesktop};
-pub use crate::web::common::OtherSession;
 use crate::web::common::{BrowserSocket, ServerMessage};
+pub use crate::web::common::{Language, OtherSession};
 use ending::{EndReason, ServerFailure};
 pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
 use opening::Opening;
@@ -40,9 +40,10 @@ impl<G: DesktopGate> DesktopServices<G> {
         request: &DesktopRequest,
         on_admission: impl FnOnce(),
     ) {
-        let mut browser = BrowserSocket::new(stream);
+        let mut browser = BrowserSocket::new(stream, request.language.clone());
         let Err(end) = self.run(&mut browser, request, on_admission).await;
-        browser.close(end.message(&end.to_string())).await;
+        let text = request.language.render(&end.text());
+        browser.close(end.message(&text)).await;
     }
 
     async fn run(

@@ -29,10 +29,11 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router, middleware};
 use http::{HeaderMap, StatusCode, Uri, header};
+use proto::Text;
 
 use crate::config::FrontendConfig;
 use crate::frontend::https::{ClientAddress, failure};
-use crate::web::common::{STYLE, login_scripts, protect};
+use crate::web::common::{Language, STYLE, login_scripts, protect};
 pub use login::credentials_in;
 use state::PageState;
 pub use state::UserPage;
@@ -67,6 +68,7 @@ pub fn router(page: UserPage) -> Router {
         .merge(login_scripts("/sessions"))
         .route("/sessions/logout", get(back).post(login::log_out))
         .route("/sessions/password", get(back))
+        .route("/sessions/language", get(choose_language))
         .route("/sessions/logo", get(logo::image))
         .route("/sessions/order", get(back).post(commands::command))
         .route("/sessions/desktop", get(viewer::page))
@@ -77,6 +79,10 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/socket", get(socket::upgrade))
         .route("/sessions/style.css", get(style))
         .route_layer(middleware::from_fn(protect))
+        .route_layer(middleware::from_fn_with_state(
+            Arc::clone(&page),
+            add_language,
+        ))
         .route_layer(only_if(|config| config.user_page))
         .with_state(page)
 }
@@ -89,14 +95,37 @@ async fn answer_if(is_enabled: bool, request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
+async fn add_language(State(page): PageState, mut request: Request, next: Next) -> Response {
+    let all = page.languages.current().await;
+    let settings = page.gate.settings();
+    let language = Language::of_request(all, &settings.frontends.branding, request.headers());
+    drop(settings);
+    request.extensions_mut().insert(language);
+    next.run(request).await
+}
+
+/// The query is `TAG`, or `TAG&QUERY` with the query of a desktop.
+async fn choose_language(Extension(language): Extension<Language>, uri: Uri) -> Response {
+    let query = uri.query().unwrap_or_default();
+    let (tag, next) = match query.split_once('&') {
+        Some((tag, desktop)) => (tag, format!("desktop?{desktop}")),
+        None => (query, "./".to_owned()),
+    };
+    let cookie = language
+        .cookie_for(tag)
+        .map(|it| [(header::SET_COOKIE, it)]);
+    (cookie, Redirect::to(&next)).into_response()
+}
+
 async fn sessions(
     State(page): PageState,
+    Extension(language): Extension<Language>,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     headers: HeaderMap,
 ) -> Response {
     match page.user(&headers, client).await {
-        Some(user) => page.list(&user, ""),
-        None => page.login_form("", "", &Uri::default()),
+        Some(user) => page.list(&language, &user, Text::default()),
+        None => page.login_form(&language, Text::default(), "", &Uri::default()),
     }
 }
 

@@ -1,6 +1,7 @@
 // The controls of a session without a desktop: its windows in the toolbar, and the menu of published applications.
 
 import { create } from "../prompts.js";
+import { render, tr } from "../texts.js";
 import { Catalog, rank, readWindows, shortText } from "./catalog.js";
 import { CONTROL, toJson } from "./frames.js";
 import { element, notify } from "./page.js";
@@ -84,7 +85,7 @@ export class ApplicationMenu {
     this.#rows = [];
     this.#nWindows = null;
     this.#list.replaceChildren();
-    this.#hint.textContent = "Looking for applications…";
+    this.#hint.textContent = tr("Looking for applications…");
   }
 
   /** Takes the focus back if the menu is open. */
@@ -103,13 +104,15 @@ export class ApplicationMenu {
         return;
       }
       case "menu":
-        this.#hint.textContent = message.n_entries ? "" : "This server publishes no applications. Ask your administrator.";
+        this.#hint.textContent = message.n_entries ? "" : tr("This server publishes no applications. Ask your administrator.");
         return;
       case "entry":
         return this.#add(message);
-      case "failed":
-        if (!this.#rows.length) this.#hint.textContent = shortText(message.text);
-        return notify(shortText(message.text));
+      case "failed": {
+        const text = shortText(message.message ? render(message.message) : message.text);
+        if (!this.#rows.length) this.#hint.textContent = text;
+        return notify(text);
+      }
     }
   }
 
@@ -126,7 +129,7 @@ export class ApplicationMenu {
     button.append(icon, create("b", { textContent: entry.name }), create("span", { textContent: entry.comment }));
     button.onclick = () => {
       this.#send(CONTROL, toJson({ do: "launch", entry: entry.position }));
-      notify(`Starting ${entry.name}…`);
+      notify(tr("Starting {name}…", { name: entry.name }));
       if (this.#nWindows) this.#show(false);
     };
     this.#rows.push({ entry, rank: rank(entry, this.#search.value), button, item });
@@ -142,7 +145,7 @@ export class ApplicationMenu {
     this.#rows.sort((a, b) => (a.rank ?? 0) - (b.rank ?? 0) || a.entry.position - b.entry.position);
     for (const row of this.#rows) row.item.toggleAttribute("hidden", row.rank === null);
     arrange(this.#list, this.#rows.map(({ item }) => item));
-    if (this.#rows.length) this.#hint.textContent = this.#rows.every(({ item }) => item.hidden) ? "No application matches." : "";
+    if (this.#rows.length) this.#hint.textContent = this.#rows.every(({ item }) => item.hidden) ? tr("No application matches.") : "";
   }
 
   /** @param {boolean} isWanted */

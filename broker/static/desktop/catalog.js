@@ -1,6 +1,8 @@
 // The windows and the published applications that a server reports. The server is not trusted, so all of this is bounded,
 // and stays text or an image.
 
+import { tr } from "../texts.js";
+
 const MAX_ENTRIES = 1000;
 const MAX_WINDOWS = 100;
 const MAX_TEXT = 160;
@@ -18,7 +20,7 @@ export const shortText = (value) => (typeof value === "string" ? value.slice(0, 
 export function readWindows(windows) {
   return windows.slice(0, MAX_WINDOWS).map(({ id, title, is_active }) => ({
     id: Number(id),
-    title: shortText(title).trim() || "Untitled",
+    title: shortText(title).trim() || tr("Untitled"),
     isActive: is_active === true,
   }));
 }

@@ -1,12 +1,14 @@
 // Keeps the clipboards of this computer and of the desktop in step.
 
+import { tr } from "../texts.js";
+
 const MAX_PASTE_BYTES = 1_000_000;
 // The VNC server announces each copy, but sends only text that is short enough. This is the time that it has for that.
 const COPY_TIMEOUT = 1500;
 // The server announces pasted text as a copy within this time.
 const RETURN_TIMEOUT = 3000;
 const CUT_TEXT = 6;
-const NOT_COPIED = "Your copy stays in the desktop: only text of up to 256 KB reaches this computer, which would paste older text.";
+const NOT_COPIED = tr("Your copy stays in the desktop: only text of up to 256 KB reaches this computer, which would paste older text.");
 
 /**
  * @typedef {object} Page
@@ -68,7 +70,7 @@ export class Clipboard {
   send(text) {
     const bytes = new TextEncoder().encode(text);
     if (bytes.length > MAX_PASTE_BYTES) {
-      this.#page.notify("This text is too long to paste; the limit is 1 MB.");
+      this.#page.notify(tr("This text is too long to paste; the limit is 1 MB."));
       return false;
     }
     const message = new Uint8Array(8 + bytes.length);

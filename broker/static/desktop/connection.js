@@ -3,6 +3,7 @@
 // "opening" leads to "shown". Both lead to "ended", or to "pausing" after a fault that may pass. "pausing" leads back to
 // "opening" by itself, whereas "ended" waits for the user.
 
+import { tr } from "../texts.js";
 import { FrameReader, frame, VNC } from "./frames.js";
 
 // Three heartbeats of the broker.
@@ -57,7 +58,7 @@ export class Connection {
   }
 
   /** Opens the desktop on the user's behalf, also if another client has it. */
-  open(text = "Connecting…") {
+  open(text = tr("Connecting…")) {
     this.#wasShown = false;
     this.#lastUse = this.#page.clock.now();
     this.#nAttempts = 0;
@@ -103,7 +104,7 @@ export class Connection {
   #receive(data, socket) {
     if (this.state.is === "shown") {
       // A page that wakes up still gets the messages from before its sleep.
-      if (!this.#isRecent()) return this.end("The connection was lost while this page was asleep.", "open");
+      if (!this.#isRecent()) return this.end(tr("The connection was lost while this page was asleep."), "open");
       this.#lastUse = this.#page.clock.now();
     }
     this.#after(SILENCE_TIMEOUT, () => this.#lose());
@@ -114,7 +115,7 @@ export class Connection {
     try {
       for (const [channel, content] of this.#frames.read(bytes)) this.#page.onFrame(channel, content);
     } catch (error) {
-      this.end(`The server has sent something that this page does not understand (${error}).`, "retry");
+      this.end(tr("The server has sent something that this page does not understand ({error}).", { error: `${error}` }), "retry");
     }
   }
 
@@ -159,19 +160,19 @@ export class Connection {
   #whyLoggedOut(text) {
     const [before, now] = this.#addresses;
     if (!now || before === now) return text;
-    return `Your network address has changed from ${before} to ${now}, so you need to log in again. Your desktop is waiting.`;
+    return tr("Your network address has changed from {before} to {now}, so you need to log in again. Your desktop is waiting.", { before, now });
   }
 
   #lose() {
     const hasReached = this.#wasShown || this.#addresses.length > 0;
-    this.#fail(hasReached ? "The connection was lost." : "The broker can't be reached, or a proxy blocks WebSockets.");
+    this.#fail(hasReached ? tr("The connection was lost.") : tr("The broker can't be reached, or a proxy blocks WebSockets."));
   }
 
   /** Handles a fault that may pass. @param {string} text */
   #fail(text) {
     if (this.#wasAsked || !this.#isRecent()) return this.end(text, "retry");
     this.#close();
-    const waiting = `${text} Reconnecting…`;
+    const waiting = `${text} ${tr("Reconnecting…")}`;
     this.#enter({ is: "pausing", text: waiting });
     // The pause is random, since all pages of a broker lose it at once.
     const pause = Math.random() * Math.min(250 * 2 ** this.#nAttempts++, 8000);

@@ -1,6 +1,7 @@
 // The panel with the list of files and the transfers. Names are only ever shown as text.
 
 import { create } from "../prompts.js";
+import { plural, tr } from "../texts.js";
 import { downloadJob, TransferQueue, UploadJob } from "./jobs.js";
 import { element, notify } from "./page.js";
 import { JobRow } from "./progress.js";
@@ -59,7 +60,7 @@ export class FilePanel {
     this.#queue.attach(link);
     this.#allowed = allowed;
     button.hidden = !allowed.upload && !allowed.download;
-    button.textContent = allowed.download ? "Files" : "Upload";
+    button.textContent = allowed.download ? tr("Files") : tr("Upload");
     element("upload", HTMLButtonElement).hidden = !allowed.upload;
     element("upload-folder", HTMLButtonElement).hidden = !allowed.upload || !allowed.folders;
     element("folders", HTMLButtonElement).hidden = !allowed.upload || !allowed.folders || Boolean(allowed.download);
@@ -77,8 +78,8 @@ export class FilePanel {
     const items = [...(event.dataTransfer?.items ?? [])].filter((item) => item.kind === "file");
     if (!items.length) return;
     event.preventDefault();
-    if (!element("status", HTMLElement).hidden) return notify("Drop your files when the desktop is there.");
-    if (!this.#allowed.upload) return notify("This desktop does not accept files from the browser.");
+    if (!element("status", HTMLElement).hidden) return notify(tr("Drop your files when the desktop is there."));
+    if (!this.#allowed.upload) return notify(tr("This desktop does not accept files from the browser."));
     const isInList = event.target instanceof Node && browser.contains(event.target);
     this.#upload(fromDrop(items), isInList ? this.#folder : null);
   }
@@ -104,7 +105,10 @@ export class FilePanel {
     this.#listing = earlier.then(async () => {
       const listing = number === this.#nLists && (await this.#queue.transfers?.list(wanted, filter.value));
       if (listing) this.#show(listing);
-    }).catch((error) => notify(`${readable(wanted ?? "Your home folder")} can't be listed: ${error.message}.`));
+    }).catch((error) => {
+      const what = wanted ? tr("{folder} can't be listed.", { folder: readable(wanted) }) : tr("Your home folder can't be listed.");
+      notify(`${what} ${reasonOf(error)}`);
+    });
   }
 
   /** @param {import("../messages.js").Listing} listing */
@@ -117,7 +121,7 @@ export class FilePanel {
       entry.onclick = () => (size === null ? this.#enter(path) : this.#run(downloadJob({ do: "open", path })));
       return line(entry, create("span", { textContent: size === null ? "" : sizeText(size) }));
     });
-    const more = listing.n_omitted ? `${listing.n_omitted} more; search to find them.` : lines.length ? "" : "No files.";
+    const more = listing.n_omitted ? plural("{count} more; search to find it.", "{count} more; search to find them.", listing.n_omitted) : lines.length ? "" : tr("No files.");
     const hadFocus = entries.contains(document.activeElement);
     entries.replaceChildren(...lines, ...(more ? [line(create("span", { textContent: more }))] : []));
     if (hadFocus) (entries.querySelector("button") ?? upButton).focus();
@@ -126,19 +130,19 @@ export class FilePanel {
   /** @param {import("./selection.js").Selection} selection @param {string | null} folder */
   #upload(selection, folder) {
     if (selection.names.length) this.#run(new UploadJob(selection, folder));
-    else notify("There are no files to upload.");
+    else notify(tr("There are no files to upload."));
   }
 
   /** @param {import("./jobs.js").Job} job */
   async #run(job) {
-    if (this.nUnfinished >= MAX_JOBS) return notify(`Only ${MAX_JOBS} transfers can wait.`);
+    if (this.nUnfinished >= MAX_JOBS) return notify(tr("Only {count} transfers can wait.", { count: MAX_JOBS }));
     const row = new JobRow(job);
     this.nUnfinished++;
     try {
       row.finish(await job.run(this.#queue, row));
     } catch (error) {
       if (row.signal.aborted) row.finish({ text: job.cancelText });
-      else row.fail(`${reasonOf(error)}.`, () => this.#run(job));
+      else row.fail(reasonOf(error), () => this.#run(job));
     }
     this.nUnfinished--;
     if (job instanceof UploadJob && !browser.hidden) this.#list(this.#folder);

@@ -1,9 +1,10 @@
 // Uploads and downloads as the user sees them: one job for each drop or click, which outlasts a reconnection.
 
+import { plural, tr } from "../texts.js";
 import { abortable } from "./pipeline.js";
 import { openSink } from "./saving.js";
 import { ConnectionLost } from "./transfers.js";
-import { countText, readable, reasonOf } from "./wording.js";
+import { readable, reasonOf } from "./wording.js";
 
 const MAX_INTERRUPTIONS = 10;
 const MAX_NAMED_FAILURES = 5;
@@ -48,7 +49,7 @@ export class TransferQueue {
    * @param {(transfers: Transfers) => Promise<Result>} work
    */
   run(view, work) {
-    view.showWaiting("Waiting…");
+    view.showWaiting(tr("Waiting…"));
     const result = this.#last.then(async () => {
       for (let nInterruptions = 1; ; nInterruptions++) {
         const transfers = await this.#waitForConnection(view);
@@ -69,7 +70,7 @@ export class TransferQueue {
       view.signal.throwIfAborted();
       if (this.#link === "ended") throw new ConnectionLost();
       if (this.#link !== "connecting") return this.#link;
-      view.showWaiting("Waiting for the connection…");
+      view.showWaiting(tr("Waiting for the connection…"));
       const changed = new Promise((resolve) => {
         this.#onChange = () => resolve(null);
       });
@@ -88,7 +89,7 @@ export class UploadJob {
   /** @param {import("./selection.js").Selection} selection @param {string | null} folder null for the folder of the desktop */
   constructor(selection, folder) {
     const { names } = selection;
-    this.title = names.length > 1 ? `${names[0]} and ${names.length - 1} more` : names[0];
+    this.title = names.length > 1 ? tr("{names} and {count} more", { names: names[0], count: names.length - 1 }) : names[0];
     this.#selection = selection;
     this.#folder = folder;
   }
@@ -98,13 +99,13 @@ export class UploadJob {
   }
 
   get cancelText() {
-    return this.#uploads.some((upload) => upload.sent) ? "Cancelled. Files that were already sent stay on the server." : "Cancelled.";
+    return this.#uploads.some((upload) => upload.sent) ? tr("Cancelled. Files that were already sent stay on the server.") : tr("Cancelled.");
   }
 
   /** @param {TransferQueue} queue @param {JobView} view */
   async run(queue, view) {
     if (!this.#uploads.length) {
-      view.showWaiting("Counting files…");
+      view.showWaiting(tr("Counting files…"));
       const entries = await abortable(this.#selection.read(view.signal), view.signal);
       this.#uploads = entries.map((entry) => ({ ...entry, state: "waiting", replaces: false, sent: null }));
     }
@@ -127,7 +128,7 @@ export class UploadJob {
     let nBytesDone = sizeOf(stored);
     let nFilesDone = countFiles(stored);
     /** @param {number} nBytes of the current file */
-    const show = (nBytes) => view.showProgress(nBytesDone + nBytes, size, nFiles > 1 ? `${nFilesDone} of ${nFiles} files` : "");
+    const show = (nBytes) => view.showProgress(nBytesDone + nBytes, size, nFiles > 1 ? plural("{done} of {count} file", "{done} of {count} files", nFiles, { done: nFilesDone }) : "");
     show(0);
     return transfers.upload(waiting, this.#folder, {
       signal: view.signal,
@@ -148,8 +149,10 @@ export class UploadJob {
     const existing = this.#having("exists");
     while (existing.length) {
       const path = pathOf(existing[0]);
-      const several = existing.length > 1 ? `${path} and ${countText(existing.length - 1, "other file")} exist.` : `${path} exists.`;
-      const answer = view.askToReplace(path === this.title ? "A file with this name exists." : several, existing.length > 1);
+      const several = existing.length > 1
+        ? plural("{path} and {count} other file exist.", "{path} and {count} other files exist.", existing.length - 1, { path })
+        : tr("{path} exists.", { path });
+      const answer = view.askToReplace(path === this.title ? tr("A file with this name exists.") : several, existing.length > 1);
       const { replaces, isForAll } = await abortable(answer, view.signal);
       for (const upload of existing.splice(0, isForAll ? existing.length : 1)) {
         upload.replaces = replaces;
@@ -161,18 +164,20 @@ export class UploadJob {
   #successText() {
     const stored = this.#having("stored");
     const nKept = this.#having("kept").length;
-    if (!stored.length) return this.hasSeveral ? "The existing files were kept." : "The existing file was kept.";
-    const count = this.hasSeveral ? ` ${countText(countFiles(stored), "file")}` : "";
-    const kept = nKept ? ` Kept ${countText(nKept, "existing file")}.` : "";
-    return `Uploaded${count} to ${readable(this.#folder ?? "")}.${kept}`;
+    if (!stored.length) return this.hasSeveral ? tr("The existing files were kept.") : tr("The existing file was kept.");
+    const folder = readable(this.#folder ?? "");
+    const uploaded = this.hasSeveral
+      ? plural("Uploaded {count} file to {folder}.", "Uploaded {count} files to {folder}.", countFiles(stored), { folder })
+      : tr("Uploaded to {folder}.", { folder });
+    return nKept ? `${uploaded} ${plural("Kept {count} existing file.", "Kept {count} existing files.", nKept)}` : uploaded;
   }
 
   #failureText() {
     const failed = this.#having("failed");
     if (!this.hasSeveral) return reasonOf(failed[0].error);
-    const lines = failed.slice(0, MAX_NAMED_FAILURES).map((upload) => `${pathOf(upload)}: ${reasonOf(upload.error)}`);
-    if (failed.length > lines.length) lines.push(`And ${failed.length - lines.length} more`);
-    return [`${failed.length} of ${this.#uploads.length} could not be uploaded`, ...lines].join(".\n");
+    const lines = failed.slice(0, MAX_NAMED_FAILURES).map((upload) => tr("{name}: {text}", { name: pathOf(upload), text: reasonOf(upload.error) }));
+    if (failed.length > lines.length) lines.push(tr("And {count} more.", { count: failed.length - lines.length }));
+    return [tr("{count} of {total} could not be uploaded.", { count: failed.length, total: this.#uploads.length }), ...lines].join("\n");
   }
 
   /** @param {Upload["state"]} state */
@@ -187,12 +192,12 @@ export function downloadJob(source) {
   return {
     title,
     hasSeveral: false,
-    cancelText: "Cancelled.",
+    cancelText: tr("Cancelled."),
     async run(queue, view) {
       /** @type {import("./transfers.js").Watcher} */
       const watcher = { signal: view.signal, onProgress: (nDone, size) => view.showProgress(nDone, size) };
       const warning = await queue.run(view, (transfers) => transfers.download(source, (size) => openSink(title, size), watcher));
-      return { text: "Downloaded.", warning };
+      return { text: tr("Downloaded."), warning };
     },
   };
 }

@@ -1,6 +1,7 @@
 // Connects the modules of the desktop page with each other, and shows the state of the connection.
 
 import { create, Prompts } from "../prompts.js";
+import { tr } from "../texts.js";
 import { ApplicationMenu, WindowList } from "./applications.js";
 import { localesOf } from "./catalog.js";
 import { Clipboard } from "./clipboard.js";
@@ -18,14 +19,15 @@ import { showWarning } from "./warning.js";
 
 const ORDER_TIMEOUT = 20_000;
 const KEY_EVENT = 4;
-const NOUN = document.body.dataset.noun ?? "desktop";
+const IS_DESKTOP = !("rootless" in document.body.dataset);
+const HAS_LEFT = IS_DESKTOP ? tr("You have left your desktop.") : tr("You have left your application.");
 /** @type {Record<import("./connection.js").Next, { label: string, run(): void }>} */
 const ACTIONS = {
-  retry: { label: "Try again", run: () => connection.reopen() },
-  open: { label: "Open it here", run: () => connection.open() },
-  start: { label: NOUN === "desktop" ? "Start a new desktop" : "Start again", run: () => connection.reopen() },
+  retry: { label: tr("Try again"), run: () => connection.reopen() },
+  open: { label: tr("Open it here"), run: () => connection.open() },
+  start: { label: IS_DESKTOP ? tr("Start a new desktop") : tr("Start again"), run: () => connection.reopen() },
   // Without a login, this address shows the form, which leads back here.
-  login: { label: "Log in", run: () => location.assign(`desktop?${connection.wanted}`) },
+  login: { label: tr("Log in"), run: () => location.assign(`desktop?${connection.wanted}`) },
 };
 
 const button = (/** @type {string} */ id) => element(id, HTMLButtonElement);
@@ -95,7 +97,7 @@ const picture = new Picture({
     enableKeys(true);
     menu?.focus();
   },
-  onFailure: () => connection.end("The picture of the desktop can't be read.", "retry"),
+  onFailure: () => connection.end(tr("The picture of the desktop can't be read."), "retry"),
   onCopy: (text) => clipboard.copied(text),
 });
 /** @param {import("./frames.js").Bytes} message */
@@ -153,7 +155,7 @@ function showState(state) {
 function offerSessions(sessions) {
   const links = sessions.flatMap(({ name, session, profile }) => {
     if (!profile) return [];
-    return [create("a", { className: "button main", href: `desktop?${new URLSearchParams({ profile, session })}`, textContent: `Open ${name}` }), " "];
+    return [create("a", { className: "button main", href: `desktop?${new URLSearchParams({ profile, session })}`, textContent: tr("Open {name}", { name }) }), " "];
   });
   element("others", HTMLElement).replaceChildren(...links);
   button("again").classList.toggle("main", !links.length);
@@ -173,7 +175,7 @@ function showText(text, next) {
 }
 
 function followMute() {
-  button("mute").textContent = isMuted ? "Unmute" : "Mute";
+  button("mute").textContent = isMuted ? tr("Unmute") : tr("Mute");
   sound.want(!button("mute").hidden && !isMuted);
 }
 
@@ -199,11 +201,11 @@ function order(action, place) {
 
 /** Ends a session that can't be shown, and starts a new one. @param {import("./connection.js").Place} place */
 async function endSession(place) {
-  showText("Ending your session…", null);
+  showText(tr("Ending your session…"), null);
   const answer = await order("end", place);
   // The session may have ended by itself.
   if (answer?.ok || answer?.status === 404) return connection.reopen();
-  connection.end("The session could not be ended. Try again, or ask your administrator.", "retry");
+  connection.end(tr("The session could not be ended. Try again, or ask your administrator."), "retry");
 }
 
 function changeLayout() {
@@ -211,7 +213,7 @@ function changeLayout() {
   // Otherwise, the next connection takes the layout along.
   if (state.is !== "shown") return;
   if (state.hasFrames) connection.send(CONTROL, toJson({ do: "layout", name: layout.value }));
-  else connection.open("Changing the keyboard layout…");
+  else connection.open(tr("Changing the keyboard layout…"));
 }
 
 // Otherwise, the desktop would wait for a reload, and the list would call it running.
@@ -219,14 +221,14 @@ element("leave", HTMLElement).onclick = async (event) => {
   const { state } = connection;
   if (state.is !== "shown" || !state.place.server || event.ctrlKey || event.metaKey) return;
   event.preventDefault();
-  if (files.nUnfinished && !confirm("Leave, and cancel the transfer of your files?")) return;
-  connection.end(`You have left your ${NOUN}.`, "open");
-  showText(`Suspending your ${NOUN}…`, null);
+  if (files.nUnfinished && !confirm(tr("Leave, and cancel the transfer of your files?"))) return;
+  connection.end(HAS_LEFT, "open");
+  showText(IS_DESKTOP ? tr("Suspending your desktop…") : tr("Suspending your application…"), null);
   await order("suspend", state.place);
   location.assign("./");
 };
 // A page in the browser's history must not keep the desktop running.
-addEventListener("pagehide", () => connection.end(`You have left your ${NOUN}.`, "open"));
+addEventListener("pagehide", () => connection.end(HAS_LEFT, "open"));
 // Browsers keep Ctrl+W for themselves. This lets them ask first.
 addEventListener("beforeunload", (event) => picture.isReady && (isControlDown || files.nUnfinished) && event.preventDefault());
 for (const type of ["keydown", "keyup", "blur"]) {
@@ -264,7 +266,7 @@ connection.open();
 /** @param {string} name */
 const fromNovnc = async (name) => (await import(new URL(`${document.body.dataset.scripts}/novnc/core/${name}.js`, location.href).href)).default;
 const [Viewer, keysyms] = await Promise.all(["rfb", "input/keysymdef"].map(fromNovnc)).catch((error) => {
-  connection.end("This page can't be loaded.", "retry");
+  connection.end(tr("This page can't be loaded."), "retry");
   button("again").onclick = () => location.reload();
   throw error;
 });

@@ -1,11 +1,15 @@
 // What the modules share: the elements of the page, notices, and the user's settings.
 
+import { tr } from "../texts.js";
+
 const NOTICE_TIME = 8000;
 const LAYOUTS = {
-  us: "English (US)", gb: "English (UK)", be: "Belgian", br: "Brazilian", ca: "Canadian", cz: "Czech", dk: "Danish",
-  nl: "Dutch", fi: "Finnish", fr: "French", de: "German", gr: "Greek", hu: "Hungarian", it: "Italian", jp: "Japanese",
-  no: "Norwegian", pl: "Polish", pt: "Portuguese", ru: "Russian", es: "Spanish", se: "Swedish", ch: "Swiss",
-  tr: "Turkish", ua: "Ukrainian",
+  us: tr("English (US)"), gb: tr("English (UK)"), be: tr("Belgian"), br: tr("Brazilian"),
+  ca: tr("Canadian"), cz: tr("Czech"), dk: tr("Danish"), nl: tr("Dutch"),
+  fi: tr("Finnish"), fr: tr("French"), de: tr("German"), gr: tr("Greek"),
+  hu: tr("Hungarian"), it: tr("Italian"), jp: tr("Japanese"), no: tr("Norwegian"),
+  pl: tr("Polish"), pt: tr("Portuguese"), ru: tr("Russian"), es: tr("Spanish"),
+  se: tr("Swedish"), ch: tr("Swiss"), tr: tr("Turkish"), ua: tr("Ukrainian"),
 };
 
 /** @type {import("./connection.js").Clock} */

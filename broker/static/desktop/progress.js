@@ -1,6 +1,7 @@
 // The row that shows a job in the panel of files.
 
 import { create } from "../prompts.js";
+import { tr } from "../texts.js";
 import { element } from "./page.js";
 import { focusKeys } from "./typing.js";
 import { sizeText } from "./wording.js";
@@ -39,7 +40,7 @@ export class JobRow {
   showProgress(nDone, size, detail = "") {
     if (this.signal.aborted || performance.now() - this.#paintedAt < PAINT_INTERVAL) return;
     const percent = size ? Math.min(Math.floor((100 * nDone) / size), 100) : 100;
-    const text = `${percent} % of ${sizeText(size)}${detail && `, ${detail}`}`;
+    const text = `${tr("{percent} % of {size}", { percent, size: sizeText(size) })}${detail && `, ${detail}`}`;
     if (text === this.#state.textContent) return;
     this.#paintedAt = performance.now();
     Object.assign(this.#bar, { hidden: false, value: percent });
@@ -51,11 +52,11 @@ export class JobRow {
   askToReplace(question, hasMore) {
     return new Promise((resolve) => {
       this.#show(question, {
-        Replace: () => resolve({ replaces: true, isForAll: false }),
-        "Keep it": () => resolve({ replaces: false, isForAll: false }),
+        [tr("Replace")]: () => resolve({ replaces: true, isForAll: false }),
+        [tr("Keep it")]: () => resolve({ replaces: false, isForAll: false }),
         ...(hasMore && {
-          "Replace all": () => resolve({ replaces: true, isForAll: true }),
-          "Keep all": () => resolve({ replaces: false, isForAll: true }),
+          [tr("Replace all")]: () => resolve({ replaces: true, isForAll: true }),
+          [tr("Keep all")]: () => resolve({ replaces: false, isForAll: true }),
         }),
         ...(this.#job.hasSeveral && this.#cancelAction()),
       });
@@ -65,8 +66,8 @@ export class JobRow {
 
   /** A warning stays until the user closes it. @param {import("./jobs.js").JobResult} result */
   finish({ text, warning }) {
-    if (warning) return this.#showProblem(`${text} ${warning}.`, {});
-    this.#show(text, { Close: () => this.#remove() });
+    if (warning) return this.#showProblem(`${text} ${warning}`, {});
+    this.#show(text, { [tr("Close")]: () => this.#remove() });
     // At the end of the list, its removal moves no button of another job away from the pointer.
     this.#remove();
     this.#row.classList.add("done");
@@ -80,11 +81,11 @@ export class JobRow {
       this.#remove();
       again();
     };
-    this.#showProblem(text, { "Try again": retry });
+    this.#showProblem(text, { [tr("Try again")]: retry });
   }
 
   #cancelAction() {
-    return { [this.#job.hasSeveral ? "Cancel all" : "Cancel"]: () => this.#cancelling.abort() };
+    return { [this.#job.hasSeveral ? tr("Cancel all") : tr("Cancel")]: () => this.#cancelling.abort() };
   }
 
   #remove() {
@@ -95,7 +96,7 @@ export class JobRow {
   /** @param {string} text @param {Record<string, () => void>} actions */
   #showProblem(text, actions) {
     this.#state.className = "problem";
-    this.#show(text, { ...actions, Close: () => this.#remove() });
+    this.#show(text, { ...actions, [tr("Close")]: () => this.#remove() });
   }
 
   /** @param {string} text @param {Record<string, () => void>} actions by their labels */

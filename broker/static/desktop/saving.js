@@ -3,6 +3,7 @@
 // A large file is collected in the site's private storage on the disk, so that it takes no memory. login.js removes it after a logout.
 
 import { create } from "../prompts.js";
+import { tr } from "../texts.js";
 
 const SMALL_BYTES = 16 << 20;
 // For browsers without that storage.
@@ -39,8 +40,8 @@ export async function openSink(name, size) {
 function checkMemory(nBytes) {
   if (nBytes <= MAX_MEMORY_BYTES) return;
   const hasStorage = "FileSystemWritableFileStream" in globalThis;
-  const remedy = hasStorage ? "a window that is not private" : "Safari 26 or later, Firefox or Chrome";
-  throw new Error(`This browser window can't store more than 500 MB; use ${remedy}`);
+  if (hasStorage) throw new Error(tr("This browser window can't store more than 500 MB; use a window that is not private."));
+  throw new Error(tr("This browser window can't store more than 500 MB; use Safari 26 or later, Firefox or Chrome."));
 }
 
 /** Removes what pages that were closed early have left in the storage, now and when the last of it has been copied. */

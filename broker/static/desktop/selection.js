@@ -1,10 +1,12 @@
 // Collects the files and folders that the user has dropped or chosen.
 
+import { tr } from "../texts.js";
+
 const MAX_ENTRIES = 10_000;
 // Also ends a loop of links, in browsers that follow them.
 const MAX_DEPTH = 64;
-const TOO_MANY = "An upload can have at most 10,000 files and folders; pack them into an archive first";
-const TOO_DEEP = `Folders can be nested at most ${MAX_DEPTH} deep; look for a link that leads in a circle`;
+const TOO_MANY = tr("An upload can have at most 10,000 files and folders; pack them into an archive first.");
+const TOO_DEEP = tr("Folders can be nested at most {depth} deep; look for a link that leads in a circle.", { depth: MAX_DEPTH });
 // Each file takes a round trip to another process of the browser.
 const N_OPENED_AT_ONCE = 100;
 
@@ -88,4 +90,4 @@ async function open({ entry, path }) {
 }
 
 /** @param {FileSystemEntry} entry */
-const unreadable = (entry) => new Error(`The browser can't read ${entry.fullPath.slice(1)}, so nothing was uploaded`);
+const unreadable = (entry) => new Error(tr("The browser can't read {path}, so nothing was uploaded.", { path: entry.fullPath.slice(1) }));

@@ -1,5 +1,6 @@
 // The space around the desktop: the toolbar's focus, full screen, and the keyboard of a phone.
 
+import { tr } from "../texts.js";
 import { element, notify } from "./page.js";
 import { focusKeys } from "./typing.js";
 
@@ -18,7 +19,7 @@ export function setUpToolbar() {
     focusKeys();
   };
   document.addEventListener("fullscreenchange", () => {
-    fullButton.textContent = document.fullscreenElement ? "Leave full screen" : "Full screen";
+    fullButton.textContent = document.fullscreenElement ? tr("Leave full screen") : tr("Full screen");
   });
   visualViewport?.addEventListener("resize", fitAboveKeyboard);
 }
@@ -29,7 +30,7 @@ async function enterFullScreen() {
   // A browser may know the option, and refuse it on this device.
   await page.requestFullscreen(/** @type {FullscreenOptions} */ ({ keyboardLock: "browser" })).catch(() => page.requestFullscreen());
   /** @type {{ keyboard?: { lock(): void } }} */ (navigator).keyboard?.lock();
-  notify("For the toolbar, press Ctrl+Alt+Shift, or point at the middle of the top edge.");
+  notify(tr("For the toolbar, press Ctrl+Alt+Shift, or point at the middle of the top edge."));
 }
 
 /** On iOS, the keyboard covers the page instead of resizing it. @this {VisualViewport} */

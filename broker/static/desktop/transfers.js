@@ -2,10 +2,12 @@
 //
 // Paths and names from the server need not be UTF-8, so each of their characters stands for one byte.
 
+import { tr } from "../texts.js";
 import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "./frames.js";
 import { abortable, Pipeline } from "./pipeline.js";
+import { fromServer } from "./wording.js";
 
-const NO_FOLDERS = "This server's version can't transfer folders; pack the folder into an archive first";
+const NO_FOLDERS = tr("This server's version can't transfer folders; pack the folder into an archive first.");
 // The page does not respond while it checks this much of a stored file.
 const VERIFY_BYTES = 2 << 20;
 // Each read takes several round trips between the browser's processes, so small files are read side by side.
@@ -32,7 +34,7 @@ const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
  */
 
 export class ConnectionLost extends Error {
-  message = "The connection was lost";
+  message = tr("The connection was lost.");
 }
 
 /** The transfers of one connection. */
@@ -116,7 +118,7 @@ export class Transfers {
     const on = (expected, onSuccess) => (answer) => {
       if (upload.state !== "waiting") return;
       if ("folder" in answer) watcher.onFolder(answer.folder);
-      if (answer.is === "failed") return settle("failed", answer.text);
+      if (answer.is === "failed") return settle("failed", fromServer(answer.text, answer.message));
       if (answer.is === "exists" || answer.is === "stored") return settle(answer.is);
       expect(expected, answer);
       onSuccess();
@@ -151,18 +153,18 @@ export class Transfers {
     let sink;
     try {
       const { size } = expect("opened", await abortable(this.#order(source), signal));
-      if (!Number.isSafeInteger(size) || size < 0) throw new Error("The server has sent a wrong size");
+      if (!Number.isSafeInteger(size) || size < 0) throw new Error(tr("The server has sent a wrong answer."));
       sink = await openSink(size);
       const received = await this.#receivePieces(source, size, sink, watcher);
       const answer = await abortable(this.#order({ do: "close" }), signal);
       // Servers of version 0.3.0 send no checksum.
       const closed = answer.is === "done" ? null : expect("closed", answer);
-      if (closed && closed.crc32 !== received.crc32) throw new Error("The file was damaged on its way");
+      if (closed && closed.crc32 !== received.crc32) throw new Error(tr("The file was damaged on its way."));
       await sink.finish(async (stored) => {
         await verify(stored, received.size, received.crc32);
         signal.throwIfAborted();
       });
-      return closed?.warning;
+      return closed?.warning && fromServer(closed.warning, closed.message);
     } catch (error) {
       this.#idle = this.#order({ do: "close" });
       await sink?.discard();
@@ -182,7 +184,7 @@ export class Transfers {
       await pipeline.send(length, () => this.#order({ do: "read", length }), async (answer) => {
         const { bytes } = expect("data", answer);
         if (isArchive && bytes?.length < length) end = received.size + bytes.length;
-        else if (bytes?.length !== length) throw new Error("The server has sent a wrong piece");
+        else if (bytes?.length !== length) throw new Error(tr("The server has sent a wrong answer."));
         received.size += bytes.length;
         received.crc32 = crc32(bytes, received.crc32);
         await sink.write(bytes);
@@ -215,8 +217,8 @@ export class Transfers {
  */
 function expect(kind, answer) {
   if (answer.is === "lost") throw new ConnectionLost();
-  if (answer.is === "failed") throw new Error(answer.text);
-  if (answer.is !== kind) throw new Error("The server has sent a wrong answer");
+  if (answer.is === "failed") throw new Error(fromServer(answer.text, answer.message));
+  if (answer.is !== kind) throw new Error(tr("The server has sent a wrong answer."));
   return /** @type {Extract<Answer, { is: Kind }>} */ (answer);
 }
 
@@ -243,5 +245,5 @@ async function readAhead(upload) {
 async function verify(stored, size, checksum) {
   let found = 0;
   for (let offset = 0; offset < size; offset += VERIFY_BYTES) found = crc32(await read(stored, offset, VERIFY_BYTES), found);
-  if (stored.size !== size || found !== checksum) throw new Error("The browser has not stored the file correctly; try another browser");
+  if (stored.size !== size || found !== checksum) throw new Error(tr("The browser has not stored the file correctly; try another browser."));
 }

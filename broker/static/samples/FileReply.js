@@ -8,6 +8,6 @@ export const samples = [
   {"is":"stored","folder":"/home/ann"},
   {"is":"opened","size":4},
   {"is":"done"},
-  {"is":"closed","crc32":1,"warning":"Text"},
-  {"is":"failed","text":"Text"},
+  {"is":"closed","crc32":1,"warning":"Text","message":[{"id":"{name}","values":{"name":["Text"]}}]},
+  {"is":"failed","text":"Text","message":[{"id":"Text.","values":{}}]},
 ];

@@ -5,8 +5,10 @@ use tests::lab::{HostName, Lab};
 use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::user::User;
-use crate::browser_desktop::{PROFILES, SERVER, open_office, up_with, wait_until_typed};
-use crate::mesh::program;
+use crate::browser_desktop::{
+    PROFILES, SERVER, only_session, open_office, up_with, wait_until_typed,
+};
+use crate::mesh::{operate_farm, program};
 use crate::site::{BROKER, LabSite};
 use crate::versions::{RELEASED, share_released_program};
 
@@ -18,15 +20,7 @@ const AGENT: &str = "x2gobroker-agentd";
 #[test]
 #[ignore = "needs root and X2Go software; all"]
 fn desktop_is_shown_in_every_mix_of_versions() {
-    let site = &up_with(1, PROFILES, |lab| {
-        for name in [DAEMON, AGENT, "x2gobroker-screen"] {
-            share_released_program(lab, name);
-        }
-        for (host, name) in [(BROKER, DAEMON), (SERVER, AGENT)] {
-            let argv = ["sh", "-ec", SUPERVISE, "sh", &program(name), Lab::TOOLS];
-            lab.exec(host, "root", &argv).unwrap();
-        }
-    });
+    let site = &up_with_both_versions();
     let user = User::with_chromium(&site.lab);
     let n_shown = || site.logged(BROKER, &["a browser shows a desktop"]).len();
     let mut typed = String::new();
@@ -56,6 +50,51 @@ fn desktop_is_shown_in_every_mix_of_versions() {
             }
         }
     }
+}
+
+#[test]
+#[ignore = "needs root and X2Go software; all"]
+fn errors_of_a_server_are_shown_by_a_broker_of_the_other_version() {
+    let site = &up_with_both_versions();
+    site.script(
+        SERVER,
+        "cd /home/alice; install -d -o alice job; install -m 0 /dev/null job/private",
+    );
+    let user = User::with_chromium(&site.lab);
+    let n_shown = || site.logged(BROKER, &["a browser shows a desktop"]).len();
+    open_office(&user);
+    for (broker, server) in [(Lab::TOOLS, Lab::SHARED), (Lab::SHARED, Lab::TOOLS)] {
+        site.script(
+            SERVER,
+            &format!("ln -sf {server}/x2gobroker-screen {PROGRAM}"),
+        );
+        let before = n_shown();
+        run(site, SERVER, server);
+        run(site, BROKER, broker);
+        wait_until(|| Progress::when(n_shown() > before, || user.does("text()")));
+        user.does("desktop(), reload(), devices.accept_downloads(), click('Files'), click('job/'), click('private')");
+        user.does("see('Permission denied.'), click('Download folder'), see('type or name: job/private.')");
+        assert!(!user.does("text()").contains(".."));
+        site.script(SERVER, "touch /home/alice/broken");
+        operate_farm(&site.lab, &["terminate", &only_session(site, "R")]);
+        user.does(
+            "see('was ended on'), click('Start a new desktop'), see('ended right after its start')",
+        );
+        site.script(SERVER, "rm /home/alice/broken");
+        user.does("click('Try again'), desktop()");
+    }
+}
+
+fn up_with_both_versions() -> LabSite {
+    up_with(1, PROFILES, |lab| {
+        for name in [DAEMON, AGENT, "x2gobroker-screen"] {
+            share_released_program(lab, name);
+        }
+        for (host, name) in [(BROKER, DAEMON), (SERVER, AGENT)] {
+            let argv = ["sh", "-ec", SUPERVISE, "sh", &program(name), Lab::TOOLS];
+            lab.exec(host, "root", &argv).unwrap();
+        }
+    })
 }
 
 /// Restarts the broker or the agent, with the programs in this folder.

@@ -18,6 +18,7 @@ use super::scene::{Peers, Scene, Services, Wait};
 pub(super) async fn open(services: &Services<'_>, id: u64, closed: CancellationToken) {
     let scene = services.gate;
     let request = DesktopRequest {
+        language: broker::web::desktop::Language::default(),
         credentials: Some(Credentials::default()),
         client: [192, 0, 2, 1].into(),
         profile: "farm".to_owned(),

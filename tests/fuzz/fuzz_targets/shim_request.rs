@@ -33,11 +33,12 @@ enum Input<'a> {
     Command(&'a [u8]),
 }
 
-const SESSION_TASKS: [&str; 10] = [
+const SESSION_TASKS: [&str; 11] = [
     "suspendsession",
     "terminatesession",
     "killsession",
     "checkcrash",
+    "listlocales",
     "recordsuspension",
     "showmessage",
     "closemessage",
@@ -112,7 +113,8 @@ fn check_request(request: &Request, content: &[u8]) {
         | Task::TerminateSession(id)
         | Task::KillSession(id)
         | Task::RecordSuspension(id)
-        | Task::CheckCrash(id) => {
+        | Task::CheckCrash(id)
+        | Task::ListLocales(id) => {
             check_session(user, id);
         }
         Task::ShowMessage(id, text) | Task::CloseMessage(id, text) => {

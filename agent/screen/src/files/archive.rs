@@ -10,8 +10,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use nix::fcntl::OFlag;
+use proto::{Text, text};
 use time::OffsetDateTime;
 
 use super::folders::{open_folder, path_of};
@@ -22,7 +23,7 @@ use super::zip::{Entry, ZipWriter};
 pub(super) struct Archive {
     pipe: PipeReader,
     /// Returns a warning if the archive lacks anything.
-    writer: JoinHandle<Result<Option<String>>>,
+    writer: JoinHandle<Result<Option<Text>>>,
     pub(super) estimated_size: u64,
 }
 
@@ -46,10 +47,10 @@ impl Archive {
     }
 
     /// Fails unless the archive is complete. Returns a warning if it lacks files.
-    pub(super) fn close(self) -> Result<Option<String>> {
+    pub(super) fn close(self) -> Result<Option<Text>> {
         drop(self.pipe);
         let written = self.writer.join().ok();
-        written.context("The archive could not be written")?
+        written.ok_or_else(|| text!("The archive could not be written."))?
     }
 }
 
@@ -64,7 +65,7 @@ impl Tree {
         let name = folder
             .file_name()
             .filter(|name| is_portable(name.as_ref()))
-            .context("A folder with this name can't be downloaded")?;
+            .ok_or_else(|| text!("A folder with this name can't be downloaded."))?;
         let mut tree = Self {
             top: open_folder(folder, OFlag::empty())?,
             members: Vec::new(),
@@ -88,7 +89,12 @@ impl Tree {
                 for entry in entries {
                     let entry = entry?;
                     n_found += 1;
-                    ensure!(n_found <= MAX_MEMBERS, TOO_MANY);
+                    ensure!(
+                        n_found <= MAX_MEMBERS,
+                        text!(
+                            "This folder has more than 10,000 files and folders; pack it into an archive first."
+                        )
+                    );
                     pending.push((name.join(entry.file_name()), entry.metadata()));
                 }
             }
@@ -105,7 +111,7 @@ impl Tree {
         sizes.fold(0, u64::saturating_add)
     }
 
-    fn write(mut self, output: impl Write) -> Result<Option<String>> {
+    fn write(mut self, output: impl Write) -> Result<Option<Text>> {
         let mut zip = ZipWriter::new(output);
         for (mut name, metadata) in std::mem::take(&mut self.members) {
             let Some(contents) = self.open_contents(&name, &metadata) else {
@@ -121,18 +127,30 @@ impl Tree {
                 mode: metadata.mode(),
                 modified: modified.unwrap_or(OffsetDateTime::UNIX_EPOCH),
             };
-            zip.add(&entry, contents)
-                .map_err(|error| anyhow!("{}: {error}", name.display()))?;
+            zip.add(&entry, contents).map_err(|error| {
+                text!(
+                    "{name}: {text}",
+                    name = name.display().to_string(),
+                    text = super::reason_of(&error)
+                )
+            })?;
         }
         zip.finish()?;
         let warnings = [
-            list(SKIPPED, self.skipped),
-            list(OUTWARD, self.outward_links),
+            list(self.skipped).map(|names| {
+                text!(
+                    "Left out because of their permissions, type or name: {names}.",
+                    names
+                )
+            }),
+            list(self.outward_links).map(|names| {
+                text!(
+                    "Stored without their contents, as links that lead out of the folder: {names}.",
+                    names
+                )
+            }),
         ];
-        Ok(warnings
-            .into_iter()
-            .flatten()
-            .reduce(|first, second| format!("{first}.\n{second}")))
+        Ok(warnings.into_iter().flatten().reduce(Text::then))
     }
 
     fn open_subfolder(&self, name: &Path) -> io::Result<File> {
@@ -178,14 +196,18 @@ fn leads_out(link: &Path, target: &Path) -> bool {
     target.components().try_fold(n_subfolders, step).is_none()
 }
 
-fn list(heading: &str, mut paths: Vec<PathBuf>) -> Option<String> {
+fn list(mut paths: Vec<PathBuf>) -> Option<Text> {
     paths.sort();
     let names = paths.iter().take(MAX_NAMED);
     let names = Vec::from_iter(names.map(|name| name.to_string_lossy())).join(", ");
     match paths.len() {
         0 => None,
-        1..=MAX_NAMED => Some(format!("{heading}: {names}")),
-        n => Some(format!("{heading}: {names} and {} more", n - MAX_NAMED)),
+        1..=MAX_NAMED => Some(names.into()),
+        n => Some(text!(
+            "{names} and {count} more",
+            names,
+            count = (n - MAX_NAMED).to_string()
+        )),
     }
 }
 
@@ -197,10 +219,6 @@ fn is_portable(name: &Path) -> bool {
 
 /// The page has the same limit for uploads.
 const MAX_MEMBERS: usize = 10_000;
-const TOO_MANY: &str =
-    "This folder has more than 10,000 files and folders; pack it into an archive first";
-const SKIPPED: &str = "Left out because of their permissions, type or name";
-const OUTWARD: &str = "Stored without their contents, as links that lead out of the folder";
 const MAX_PATH_BYTES: usize = 4096;
 const MAX_NAMED: usize = 5;
 /// The headers, timestamps and descriptor of an entry.

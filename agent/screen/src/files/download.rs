@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use flate2::Crc;
 use nix::fcntl::OFlag;
+use proto::{Text, text};
 
 use super::archive::Archive;
 use super::snapshot::Snapshot;
@@ -55,13 +56,13 @@ impl Download {
     }
 
     /// Returns the checksum of the bytes that were sent, and a warning about what they lack.
-    pub(super) fn close(self) -> Result<(u32, Option<String>)> {
+    pub(super) fn close(self) -> Result<(u32, Option<Text>)> {
         let warning = match self.source {
-            Source::File(file) => file.has_grown().then(|| GROWN.to_owned()),
+            Source::File(file) => file
+                .has_grown()
+                .then(|| text!("The file has grown since the download began.")),
             Source::Folder(archive) => archive.close()?,
         };
         Ok((self.sent.sum(), warning))
     }
 }
-
-const GROWN: &str = "The file has grown since the download began";

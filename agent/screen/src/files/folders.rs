@@ -9,8 +9,9 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use nix::fcntl::OFlag;
+use proto::text;
 use serde::{Deserialize, Serialize};
 
 /// A path or a name, which need not be UTF-8. In JSON, each of its bytes is one character.
@@ -117,7 +118,7 @@ pub(super) fn path_of(file: &File) -> PathBuf {
 }
 
 pub(super) fn home() -> Result<PathBuf> {
-    std::env::home_dir().context("You have no home folder")
+    std::env::home_dir().ok_or_else(|| text!("You have no home folder.").into())
 }
 
 /// Returns the folder whose files the desktop shows, or else the home folder.

@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use proto::text;
 use runtime::files::directory_of;
 use rustix::fs::{
     Access, XattrFlags, access, fgetxattr, fremovexattr, fsetxattr, getxattr, lgetxattr,
@@ -36,21 +37,43 @@ pub(super) fn copy(path: &Path, old: &Metadata, new: &File) -> Result<()> {
     let is_group_irrelevant = posix_acl.is_none() && group == others;
     ensure!(
         created.gid() == old.gid() || is_group_irrelevant,
-        FOREIGN_GROUP
+        text!(
+            "The existing file belongs to a group that you are not in; upload yours under another name."
+        )
     );
     if created.uid() != old.uid() {
         // The previous owner becomes one of the group or of the others.
-        ensure!((group | others) & !owner == 0, NOT_KEPT);
+        ensure!(
+            (group | others) & !owner == 0,
+            text!(
+                "The permissions of the existing file can't be kept; upload yours under another name."
+            )
+        );
         owner = own_access(path);
     }
 
     // Before the mode, which would activate the entries that the file has inherited from its folder.
-    ensure!(keep_acl(POSIX_ACL, posix_acl.as_deref()), NOT_KEPT);
+    ensure!(
+        keep_acl(POSIX_ACL, posix_acl.as_deref()),
+        text!(
+            "The permissions of the existing file can't be kept; upload yours under another name."
+        )
+    );
     let mode = (owner << 6) | (group << 3) | others;
     let _checked_below = new.set_permissions(Permissions::from_mode(mode));
     // After the mode, which rewrites this kind of ACL.
-    ensure!(keep_acl(NFS_ACL, nfs_acl.as_deref()), NOT_KEPT);
-    ensure!(new.metadata()?.mode() & 0o777 == mode, NOT_KEPT);
+    ensure!(
+        keep_acl(NFS_ACL, nfs_acl.as_deref()),
+        text!(
+            "The permissions of the existing file can't be kept; upload yours under another name."
+        )
+    );
+    ensure!(
+        new.metadata()?.mode() & 0o777 == mode,
+        text!(
+            "The permissions of the existing file can't be kept; upload yours under another name."
+        )
+    );
     Ok(())
 }
 
@@ -92,10 +115,6 @@ fn set_acl(file: &File, name: &str, acl: Option<&[u8]>) -> io::Result<()> {
     }
 }
 
-const FOREIGN_GROUP: &str =
-    "The existing file belongs to a group that you are not in; upload yours under another name";
-const NOT_KEPT: &str =
-    "The permissions of the existing file can't be kept; upload yours under another name";
 pub(super) const POSIX_ACL: &str = "system.posix_acl_access";
 pub(super) const DEFAULT_ACL: &str = "system.posix_acl_default";
 const NFS_ACL: &str = "system.nfs4_acl";

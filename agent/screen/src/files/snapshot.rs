@@ -7,6 +7,7 @@ use std::path::Path;
 
 use flate2::{Crc, CrcWriter};
 use nix::fcntl::OFlag;
+use proto::text;
 
 /// Reading its last byte fails if the file has changed in any other way.
 pub(super) struct Snapshot {
@@ -25,7 +26,7 @@ impl Snapshot {
             .open(path)?;
         let opened = file.metadata()?;
         if !opened.is_file() {
-            return Err(io::Error::other("This is not an ordinary file"));
+            return Err(io::Error::other(text!("This is not an ordinary file.")));
         }
         Ok(Self {
             file,
@@ -69,7 +70,9 @@ impl Read for Snapshot {
         self.read.update(buffer.get(..n_read).unwrap_or_default());
         self.n_unread -= n_read as u64;
         if n_read == 0 || (self.n_unread == 0 && !self.is_intact()?) {
-            return Err(io::Error::other("The file has changed during the download"));
+            return Err(io::Error::other(text!(
+                "The file has changed during the download."
+            )));
         }
         Ok(n_read)
     }

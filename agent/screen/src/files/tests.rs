@@ -16,6 +16,7 @@ use super::folders::{Listing, RawPath, desktop_in};
 use super::upload::create_named;
 use super::{Channel, Destination, FileCommand, FileReply, FileServer, Fingerprint, Leftover};
 use crate::samples;
+use proto::Text;
 
 /// A server, and a folder for its files.
 struct Site {
@@ -73,9 +74,11 @@ impl Site {
     }
 }
 
-fn failed(text: &str) -> FileReply {
+/// `sentence` must be one that a catalogue can translate.
+fn failed(sentence: &'static str) -> FileReply {
     FileReply::Failed {
-        text: text.to_owned(),
+        text: sentence.trim_end_matches('.').to_owned(),
+        message: Text::new(sentence, None, []),
     }
 }
 
@@ -86,17 +89,17 @@ fn existing_file_changes_only_when_its_replacement_is_complete() {
     fs::write(&path, "old").unwrap();
     fs::set_permissions(&path, Permissions::from_mode(0o660)).unwrap();
     assert_eq!(site.create("notes", false), FileReply::Exists);
-    assert_eq!(site.write("new"), failed("The transfer has ended"));
+    assert_eq!(site.write("new"), failed("The transfer has ended."));
 
     site.create("notes", true);
     assert_eq!(site.write("ha"), FileReply::Done);
     site.command(&json!({"do": "close"}));
-    assert_eq!(site.finish(2), failed("The transfer has ended"));
+    assert_eq!(site.finish(2), failed("The transfer has ended."));
     site.create("notes", true);
     site.write("ha");
     assert_eq!(
         site.finish(4),
-        failed("The file has changed during the upload")
+        failed("The file has changed during the upload.")
     );
     assert_eq!(fs::read_to_string(&path).unwrap(), "old");
     assert_eq!(site.n_files(), 1);
@@ -120,7 +123,7 @@ fn checksums_cover_both_directions() {
     let crc32 = 0xcbf4_3926_u32;
     let mut site = Site::new("both");
     for (text, expected) in [
-        ("123456780", failed("The file was damaged on its way")),
+        ("123456780", failed("The file was damaged on its way.")),
         ("123456789", FileReply::Done),
     ] {
         assert_eq!(site.n_files(), 0);
@@ -156,7 +159,7 @@ fn repeated_upload_recognises_only_its_own_contents() {
 #[test]
 fn file_may_grow_during_its_download_but_not_change() {
     let mut site = Site::new("download");
-    let changed = || failed("The file has changed during the download");
+    let changed = || failed("The file has changed during the download.");
     for (later, expected) in [
         ("next", changed()),
         ("tex", changed()),
@@ -191,7 +194,7 @@ fn upload_that_is_stored_incorrectly_gets_no_name() {
     fs::write(upload.unwrap(), "gold").unwrap();
     assert_eq!(
         site.finish(4),
-        failed("The server has not stored the file correctly")
+        failed("The server has not stored the file correctly.")
     );
     assert_eq!(site.n_files(), 0);
 }
@@ -216,7 +219,7 @@ fn file_that_appears_during_an_upload_is_kept() {
     fs::write(site.path("notes"), "other").unwrap();
     assert_eq!(
         site.finish(0),
-        failed("Another file has got this name during the upload")
+        failed("Another file has got this name during the upload.")
     );
     assert_eq!(fs::read_to_string(site.path("notes")).unwrap(), "other");
     assert_eq!(site.n_files(), 1);
@@ -228,18 +231,18 @@ fn upload_stays_in_its_folder() {
     for name in ["", ".", "..", "../a", "/tmp/a", "a/b", "a/", "a/."] {
         assert_eq!(
             site.create(name, true),
-            failed("This is not a name for a file"),
+            failed("This is not a name for a file."),
             "{name}"
         );
     }
     symlink("elsewhere", site.path("link")).unwrap();
     assert_eq!(
         site.create("link", true),
-        failed("A folder or a link has this name")
+        failed("A folder or a link has this name.")
     );
     assert_eq!(
         site.create(&"a".repeat(256), false),
-        failed("File name too long")
+        failed("File name too long.")
     );
     assert!(matches!(
         site.create("a\0b", false),
@@ -275,7 +278,7 @@ fn temporary_name_is_removed_when_the_program_ends() {
 
 #[test]
 fn each_direction_needs_its_permission() {
-    let forbidden = failed("This desktop does not allow that");
+    let forbidden = failed("This desktop does not allow that.");
     for mode in ["none", "upload", "download", "both"] {
         let mut site = Site::new(mode);
         let allowed = site.server.allowed;
@@ -327,11 +330,11 @@ fn only_ordinary_files_are_read() {
     for name in ["pipe", "", "/dev/zero"] {
         assert_eq!(
             site.open(name),
-            failed("This is not an ordinary file"),
+            failed("This is not an ordinary file."),
             "{name}"
         );
     }
-    assert_eq!(site.open("none"), failed("No such file or directory"));
+    assert_eq!(site.open("none"), failed("No such file or directory."));
 }
 
 #[test]
@@ -424,10 +427,9 @@ fn samples_for_the_page() {
         FileReply::Closed {
             crc32: 1,
             warning: Some("Text".to_owned()),
+            message: Some(Text::new("{name}", None, [("name", "Text".into())])),
         },
-        FileReply::Failed {
-            text: "Text".to_owned(),
-        },
+        failed("Text."),
     ];
     samples::expect("FileReply", replies);
 }

@@ -6,10 +6,11 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use flate2::Crc;
 use nix::fcntl::OFlag;
 use nix::sys::stat::{self, Mode};
+use proto::text;
 use runtime::locked;
 use rustix::fs::{Access, AtFlags, CWD, access, linkat};
 use serde::Deserialize;
@@ -79,16 +80,19 @@ impl Upload {
         let Some(old) = existing_file(&self.target)? else {
             return Ok(());
         };
-        ensure!(self.replaces, NAME_TAKEN);
+        ensure!(
+            self.replaces,
+            text!("Another file has got this name during the upload.")
+        );
         ensure!(
             access(&self.target, Access::WRITE_OK).is_ok(),
-            "The existing file is write-protected"
+            text!("The existing file is write-protected.")
         );
         let folder = self.folder.metadata()?;
         let is_sticky = folder.mode() & Mode::S_ISVTX.bits() != 0;
         ensure!(
             !is_sticky || [old.uid(), folder.uid()].contains(&self.file.metadata()?.uid()),
-            "In this folder, only the owner of a file may replace it"
+            text!("In this folder, only the owner of a file may replace it.")
         );
         permissions::copy(&self.target, &old, &self.file)
     }
@@ -101,12 +105,12 @@ impl Upload {
     pub(super) fn finish(self, size: u64, crc32: Option<u32>) -> Result<()> {
         ensure!(
             self.file.metadata()?.len() == size,
-            "The file has changed during the upload"
+            text!("The file has changed during the upload.")
         );
         let received = self.received.sum();
         ensure!(
             crc32.is_none_or(|sent| sent == received),
-            "The file was damaged on its way"
+            text!("The file was damaged on its way.")
         );
         // NFS may report a full quota only now.
         self.file.sync_all()?;
@@ -118,7 +122,9 @@ impl Upload {
             // Some FUSE file systems store a file only when it is closed.
             drop(self.file);
             verify(&name, size, received)?;
-            locked(slot).take().context("The connection was lost")?
+            locked(slot)
+                .take()
+                .ok_or_else(|| text!("The connection was lost."))?
         } else {
             verify(&path_of(&self.file), size, received)?;
             self.link()?
@@ -127,7 +133,10 @@ impl Upload {
             return Ok(temporary.persist(&self.target)?);
         }
         temporary.persist_noclobber(&self.target).or_else(|failed| {
-            ensure!(existing_file(&self.target)?.is_none(), NAME_TAKEN);
+            ensure!(
+                existing_file(&self.target)?.is_none(),
+                text!("Another file has got this name during the upload.")
+            );
             // Some file systems, such as rclone, have neither RENAME_NOREPLACE nor hard links.
             Ok(failed.path.persist(&self.target)?)
         })
@@ -172,13 +181,16 @@ impl Drop for Leftover {
 pub(super) fn create_folders(base: &Path, names: &[String], umask: Mode) -> Result<File> {
     ensure!(
         names.len() <= MAX_DEPTH,
-        "The folders are nested too deeply"
+        text!("The folders are nested too deeply.")
     );
     let mut folder = open_folder(base, OFlag::empty())?;
     for name in names {
         let path = path_in(&folder, name)?;
         match fs::symlink_metadata(&path) {
-            Ok(found) => ensure!(found.is_dir(), "A file or a link has the name of a folder"),
+            Ok(found) => ensure!(
+                found.is_dir(),
+                text!("A file or a link has the name of a folder.")
+            ),
             Err(_) => with_umask(umask, || fs::create_dir(&path))?,
         }
         folder = open_folder(&path, OFlag::O_NOFOLLOW)?;
@@ -188,7 +200,7 @@ pub(super) fn create_folders(base: &Path, names: &[String], umask: Mode) -> Resu
 
 fn path_in(folder: &File, name: &str) -> Result<PathBuf> {
     let is_plain = Path::new(name).file_name().is_some_and(|last| last == name);
-    ensure!(is_plain, "This is not a name for a file");
+    ensure!(is_plain, text!("This is not a name for a file."));
     Ok(path_of(folder).join(name))
 }
 
@@ -198,7 +210,7 @@ fn existing_file(path: &Path) -> Result<Option<Metadata>> {
         found => found?,
     };
     // Somebody else may have put a link there, to a file that the user does not mean.
-    ensure!(found.is_file(), "A folder or a link has this name");
+    ensure!(found.is_file(), text!("A folder or a link has this name."));
     Ok(Some(found))
 }
 
@@ -207,7 +219,10 @@ fn verify(path: &Path, size: u64, crc32: u32) -> Result<()> {
     let expected = Fingerprint { size, crc32 };
     match expected.matches(path, OFlag::empty()) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
-        matches => ensure!(matches?, "The server has not stored the file correctly"),
+        matches => ensure!(
+            matches?,
+            text!("The server has not stored the file correctly.")
+        ),
     }
     Ok(())
 }
@@ -254,5 +269,4 @@ pub(super) fn create_named(folder: &Path, mode: u32, slot: &Slot) -> io::Result<
 }
 
 const MAX_DEPTH: usize = 64;
-const NAME_TAKEN: &str = "Another file has got this name during the upload";
 const PREFIX: &str = ".x2gobroker-upload-";

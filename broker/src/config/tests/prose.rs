@@ -23,7 +23,7 @@ fn ordinary_text_is_shown_as_it_is() {
         assert!(problems.is_empty(), "{problems:?}");
     }
     let (config, _) = parse(&format!("{OPEN}[http]\npage-title = Lab #2"));
-    assert_eq!(config.frontends.branding.title, "Lab #2");
+    assert_eq!(config.frontends.branding.title.as_deref(), Some("Lab #2"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! A conversation with PAM is a process on this host, so it lasts for one connection. Its result is valid at any broker.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use askama::Template;
@@ -11,9 +12,10 @@ use axum::response::Response;
 use axum::routing::get;
 use http::{HeaderMap, StatusCode, header};
 use hyper_util::rt::TokioIo;
-use proto::Secret;
+use proto::{Secret, Text, text};
 use tokio::time::timeout;
 
+use super::language::Language;
 use super::modules::{join_modules, module};
 use super::socket::{BrowserSocket, ServerMessage};
 use crate::auth::{Credentials, Person, WhyDenied};
@@ -27,17 +29,26 @@ use crate::net::websocket;
 #[template(path = "login.html")]
 pub(in crate::web) struct LoginPage<'a> {
     pub(in crate::web) site: &'a Branding,
+    pub(in crate::web) language: &'a Language,
     pub(in crate::web) methods: LoginMethods,
     /// What the page is for.
-    pub(in crate::web) purpose: String,
+    pub(in crate::web) purpose: Text,
     /// Why a login failed.
-    pub(in crate::web) problem: &'a str,
+    pub(in crate::web) problem: Text,
     /// The name that was typed before.
     pub(in crate::web) user: String,
     /// Follows the path to which the form is posted.
     pub(in crate::web) query: String,
     /// Whether the form asks for the preset AUTHID.
     pub(in crate::web) needs_cookie: bool,
+}
+
+impl LoginPage<'_> {
+    fn texts_of_script(&self) -> String {
+        static SCRIPT: LazyLock<String> = LazyLock::new(|| join_modules("login.js"));
+        self.language
+            .to_json(|id| SCRIPT.contains(&format!("tr(\"{id}\"")))
+    }
 }
 
 /// Returns the credentials in the form.
@@ -68,7 +79,7 @@ pub(in crate::web) fn login_scripts<S: Clone + Send + Sync + 'static>(folder: &s
 /// Opens the WebSocket of a login. `log_in` returns its first AUTHID. `refused` is the text for a wrong password.
 pub(in crate::web) fn login_socket<F>(
     mut request: Request,
-    refused: &'static str,
+    refused: Text,
     log_in: impl FnOnce(Credentials) -> F + Send + 'static,
 ) -> Response
 where
@@ -77,8 +88,9 @@ where
     let response = websocket::handshake(request.headers());
     let stream = hyper::upgrade::on(&mut request);
     let connection = request.extensions_mut().remove::<ConnectionPermit>();
+    let language: Language = request.extensions_mut().remove().unwrap_or_default();
     let work = async move {
-        let mut browser = BrowserSocket::new(TokioIo::new(stream.await.ok()?));
+        let mut browser = BrowserSocket::new(TokioIo::new(stream.await.ok()?), language.clone());
         let form = timeout(FORM_TIMEOUT, browser.read_form())
             .await
             .ok()?
@@ -95,17 +107,20 @@ where
             .await
             .ok()?;
         let text = match (&login, browser.has_answered()) {
-            (Err(WhyDenied::Unanswered), _) => "The login was not completed. Try again.",
-            (Err(WhyDenied::Unavailable), _) => UNCHECKED,
+            (Err(WhyDenied::Unanswered), _) => text!("The login was not completed. Try again."),
+            (Err(WhyDenied::Unavailable), _) => unchecked(),
             (Err(WhyDenied::Expired), true) => {
-                "Your password has expired, and no new one was accepted. Try again."
+                text!("Your password has expired, and no new one was accepted. Try again.")
             }
-            (Err(WhyDenied::Expired), false) => EXPIRED,
+            (Err(WhyDenied::Expired), false) => expired(),
             (_, true) => {
-                "Your password or one of your answers is wrong, or your account has no access."
+                text!(
+                    "Your password or one of your answers is wrong, or your account has no access."
+                )
             }
             (_, false) => refused,
         };
+        let text = &language.render(&text);
         let authid = login.as_ref().map(Secret::expose);
         browser
             .close(authid.map_or(ServerMessage::Refused { text }, |authid| {
@@ -132,7 +147,17 @@ pub(in crate::web) fn is_encrypted(headers: &HeaderMap) -> bool {
         .is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }
 
-pub(in crate::web) const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
-pub(in crate::web) const UNCHECKED: &str = "Your login can't be checked at the moment. Close other tabs in which you are logging in, and try again in a minute.";
+pub(in crate::web) fn expired() -> Text {
+    text!(
+        "Your password has expired, and can't be changed here. Ask your administrator how to set a new one."
+    )
+}
+
+pub(in crate::web) fn unchecked() -> Text {
+    text!(
+        "Your login can't be checked at the moment. Close other tabs in which you are logging in, and try again in a minute."
+    )
+}
+
 /// The script sends the form as soon as the socket is open.
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);

@@ -36,7 +36,8 @@ const MODULES: &[(&str, &str)] = modules![
     "desktop/warning.js",
     "desktop/wording.js",
     "login.js",
-    "prompts.js"
+    "prompts.js",
+    "texts.js"
 ];
 
 /// Finds a module by the last part of a path.

@@ -9,25 +9,29 @@ use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use proto::text;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
+
+use super::language::Language;
 
 /// Refuses changes that other sites request, limits the size and time of a request, and forbids browsers to
 /// run scripts of other sites, to show the page in a frame, and to store it.
 pub(in crate::web) async fn protect(request: Request, next: Next) -> Response {
+    let language: Language = request.extensions().get().cloned().unwrap_or_default();
     // Any site can make a browser open a WebSocket, and then use it.
     let is_safe =
         request.method().is_safe() && !request.headers().contains_key(header::SEC_WEBSOCKET_KEY);
     if !is_safe && !is_own(request.headers()) {
-        let text = "This request comes from another web site.";
-        return (StatusCode::FORBIDDEN, text).into_response();
+        let text = text!("This request comes from another web site.");
+        return (StatusCode::FORBIDDEN, language.render(&text)).into_response();
     }
-    let mut answer = answer_in_time(request, next)
+    let mut answer = answer_in_time(request, next, &language)
         .await
         .unwrap_or_else(|_elapsed| {
             // After "408 Request Timeout", browsers may send the password or order again.
-            let text = "The broker did not finish this in time.";
-            (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
+            let text = text!("The broker did not finish this in time.");
+            (StatusCode::SERVICE_UNAVAILABLE, language.render(&text)).into_response()
         });
     for (name, value) in HEADERS {
         let value = HeaderValue::from_static(value);
@@ -36,11 +40,15 @@ pub(in crate::web) async fn protect(request: Request, next: Next) -> Response {
     answer
 }
 
-async fn answer_in_time(request: Request, next: Next) -> Result<Response, Elapsed> {
+async fn answer_in_time(
+    request: Request,
+    next: Next,
+    language: &Language,
+) -> Result<Response, Elapsed> {
     let (head, body) = request.into_parts();
     let Ok(form) = timeout(FORM_TIMEOUT, to_bytes(body, MAX_FORM_BYTES)).await? else {
-        let text = "The form is too large or incomplete.";
-        return Ok((StatusCode::PAYLOAD_TOO_LARGE, text).into_response());
+        let text = text!("The form is too large or incomplete.");
+        return Ok((StatusCode::PAYLOAD_TOO_LARGE, language.render(&text)).into_response());
     };
     let request = Request::from_parts(head, form.into());
     timeout(ANSWER_TIMEOUT, next.run(request)).await

@@ -6,13 +6,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::screen::{HEARTBEAT, SILENCE_TIMEOUT};
-use proto::{PromptKind, Secret};
+use proto::{PromptKind, Secret, Text};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 use zeroize::Zeroizing;
 
+use super::language::Language;
 use crate::auth::Asked;
 use crate::frontend::form::field;
 use crate::net::websocket::{Masks, WebSocket};
@@ -20,6 +21,7 @@ use crate::net::websocket::{Masks, WebSocket};
 /// A connected browser.
 pub(in crate::web) struct BrowserSocket<S> {
     socket: WebSocket<S>,
+    language: Language,
     heartbeat: Interval,
     stage: Stage,
     /// The part of a form that has arrived.
@@ -119,25 +121,35 @@ pub struct OtherSession {
 pub(in crate::web) struct Disconnected;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> BrowserSocket<S> {
-    pub(in crate::web) fn new(stream: S) -> Self {
+    pub(in crate::web) fn new(stream: S, language: Language) -> Self {
         let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let socket = WebSocket::new(stream, Masks::Required);
         Self {
             socket,
+            language,
             heartbeat,
             stage: Stage::Nothing,
             line: Zeroizing::default(),
         }
     }
 
+    pub(in crate::web) fn language(&self) -> &Language {
+        &self.language
+    }
+
+    pub(in crate::web) async fn show_progress(&mut self, text: &Text) -> Result<(), Disconnected> {
+        let text = &self.language.render(text);
+        self.send(ServerMessage::Progress { text }).await
+    }
+
     /// Shows `text` until `work` is done.
     pub(in crate::web) async fn wait_for<T>(
         &mut self,
-        text: &str,
+        text: &Text,
         mut work: impl Future<Output = T> + Unpin,
     ) -> Result<T, Disconnected> {
-        self.send(ServerMessage::Progress { text }).await?;
+        self.show_progress(text).await?;
         loop {
             tokio::select! {
                 done = &mut work => return Ok(done),
@@ -160,7 +172,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> BrowserSocket<S> {
             tokio::select! {
                 biased;
                 Some(Asked { prompt, answer }) = prompts.recv() => {
-                    let (kind, text) = (name_of(prompt.kind()), prompt.text());
+                    let text = &self.language.lookup(prompt.id(), None).unwrap_or(prompt.text()).to_owned();
+                    let kind = name_of(prompt.kind());
                     self.send(ServerMessage::Prompt { kind, text, server }).await?;
                     question = prompt.needs_answer().then_some(answer);
                 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use proto::notice::{Cause, Kind, Notice};
 use proto::screen::Report;
 use proto::{
-    Code, DesktopEnvironment, NodeId, SessionId, SessionKind, SessionState, Step, StepResult,
-    program_name,
+    Code, DesktopEnvironment, NodeId, SessionId, SessionKind, SessionState, Step, StepResult, Text,
+    program_name, text,
 };
 
 use super::choice::find_session;
@@ -15,31 +15,20 @@ use crate::farm::view::FarmView;
 use crate::requests::{Desktop, NoDesktop};
 use crate::web::common::{Disconnected, NextAction, OtherSession, ServerMessage, StuckSession};
 
-/// The texts are for users.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.text())]
 pub(super) enum EndReason {
-    #[error("The connection was lost.")]
     BrowserGone,
-    #[error(transparent)]
     NoDesktop(#[from] NoDesktop),
-    #[error("Too many desktops are open in browsers; close one, or try again later.")]
     TooMany,
-    #[error(
-        "Too many of your logins to this server have failed or were cancelled. Try again in a minute."
-    )]
     TooSoon,
-    #[error("{}", .0.sentence())]
     Server(Box<ServerFailure>),
-    #[error("You have opened this {} in another browser window or in X2Go Client.", .0.noun())]
     TakenOver(SessionKind),
     /// With the reason.
-    #[error("{0}")]
-    Suspended(String),
-    /// The session has ended, for the reason in this sentence.
-    #[error("{0}")]
-    Finished(String),
+    Suspended(Text),
+    /// The session has ended, for this reason.
+    Finished(Text),
     /// With the sessions in which the program may run. There is at least one.
-    #[error("{}", handover_text(.0))]
     HandedOver(Vec<OtherSession>),
 }
 
@@ -125,7 +114,7 @@ pub(super) enum SessionOutcome {
     Notice {
         kind: Kind,
         cause: Cause,
-        text: String,
+        text: Text,
     },
     Suspended,
     Ended,
@@ -164,6 +153,37 @@ impl SessionOutcome {
 }
 
 impl EndReason {
+    pub(super) fn text(&self) -> Text {
+        match self {
+            Self::BrowserGone => text!("The connection was lost."),
+            Self::NoDesktop(why) => why.text(),
+            Self::TooMany => {
+                text!("Too many desktops are open in browsers; close one, or try again later.")
+            }
+            Self::TooSoon => text!(
+                "Too many of your logins to this server have failed or were cancelled. Try again in a minute."
+            ),
+            Self::Server(failure) => failure.text(),
+            Self::TakenOver(kind) => by_kind(
+                *kind,
+                text!("You have opened this desktop in another browser window or in X2Go Client."),
+                text!(
+                    "You have opened this application in another browser window or in X2Go Client."
+                ),
+            ),
+            Self::Suspended(reason) | Self::Finished(reason) => reason.clone(),
+            Self::HandedOver(sessions) => {
+                text!("The application has shown no window here.").then(match &sessions[..] {
+                    [only] => text!(
+                        "It may have opened in your other session, “{name}”.",
+                        name = only.name.as_str()
+                    ),
+                    _ => text!("It may have opened in one of your other sessions."),
+                })
+            }
+        }
+    }
+
     pub(super) fn on_server(
         desktop: &Desktop,
         symptom: Symptom,
@@ -201,7 +221,7 @@ impl EndReason {
                 outcome,
             ),
         };
-        let noun = desktop.options.kind.noun();
+        let kind = desktop.options.kind;
         match (outcome, failure) {
             (
                 Some(SessionOutcome::Notice {
@@ -223,30 +243,41 @@ impl EndReason {
                 Self::on_server(desktop, Symptom::EndedAtOnce, None)
             }
             (Some(SessionOutcome::Ended), _) => {
-                Self::finished(desktop, "Your session has ended.".to_owned())
+                Self::finished(desktop, text!("Your session has ended."))
             }
             (_, Some(error)) => Self::on_server(desktop, Symptom::Interrupted(error), None),
-            (Some(SessionOutcome::Suspended), None) => {
-                Self::Suspended(format!("Your {noun} was suspended."))
-            }
-            (None, None) => Self::Suspended(format!("Your {noun} was suspended, or has ended.")),
+            (Some(SessionOutcome::Suspended), None) => Self::Suspended(by_kind(
+                kind,
+                text!("Your desktop was suspended."),
+                text!("Your application was suspended."),
+            )),
+            (None, None) => Self::Suspended(by_kind(
+                kind,
+                text!("Your desktop was suspended, or has ended."),
+                text!("Your application was suspended, or has ended."),
+            )),
         }
     }
 
     /// The button "Files" goes with an application, just when its user wants the saved document.
-    fn finished(desktop: &Desktop, reason: String) -> Self {
+    fn finished(desktop: &Desktop, reason: Text) -> Self {
         if !desktop.options.kind.is_rootless() {
             return Self::Finished(reason);
         }
         let server = desktop.node.short();
         let way = if desktop.options.files.allows_download {
-            "To download them, start the application again, and click “Files”."
+            text!("To download them, start the application again, and click “Files”.")
         } else {
-            "To open them, start the application again."
+            text!("To open them, start the application again.")
         };
-        Self::Finished(format!(
-            "{reason} The files that you have saved are still on {server}. {way}"
-        ))
+        Self::Finished(
+            reason
+                .then(text!(
+                    "The files that you have saved are still on {server}.",
+                    server
+                ))
+                .then(way),
+        )
     }
 
     /// Returns the last message for the page. `text` is that of this end.
@@ -374,94 +405,113 @@ impl ServerFailure {
             .is_some_and(|cause| cause.has_code(&Code::ProcessLimit))
     }
 
-    fn advice_after_early_end(&self) -> String {
+    fn advice_after_early_end(&self) -> Text {
         match DesktopEnvironment::warning(&self.command) {
-            Some(warning) if !self.kind.is_kdrive() => format!("Tell your administrator that {warning}."),
+            Some(_) if !self.kind.is_kdrive() => {
+                text!("Tell your administrator that this desktop needs KDrive.")
+            }
             // Applications read no files of Xsession.
-            _ if self.kind.is_rootless() => "If this happens again, tell your administrator.".to_owned(),
-            _ => "If you have changed a start file, such as ~/.profile or ~/.xsessionrc-x2go, undo that; otherwise tell \
-                your administrator."
-                .to_owned(),
+            _ if self.kind.is_rootless() => {
+                text!("If this happens again, tell your administrator.")
+            }
+            _ => text!(
+                "If you have changed a start file, such as ~/.profile or ~/.xsessionrc-x2go, undo that; otherwise tell \
+                 your administrator."
+            ),
         }
     }
 
-    fn sentence(&self) -> String {
+    /// What the server says is meant for operators, so it stays as it is.
+    fn text(&self) -> Text {
+        let details = match (&self.cause, &self.symptom) {
+            (Some(cause), _) => Some(cause.text.as_str()),
+            (
+                None,
+                Symptom::Screen(ScreenError::Program(why))
+                | Symptom::Interrupted(ScreenError::Program(why)),
+            ) => Some(why.as_str()),
+            _ => None,
+        };
+        self.explanation()
+            .then(details.map(|details| text!("Details: {details}.", details)))
+    }
+
+    fn explanation(&self) -> Text {
         let server = self.node.short();
-        let noun = self.kind.noun();
-        let why = self
-            .cause
-            .as_ref()
-            .map(|cause| format!(" ({})", cause.text));
-        let why = why.unwrap_or_default();
-        if self.is_about_home() {
-            let offer = self
-                .stuck()
-                .map(|_| format!(" Ending your session may free some space. {LOSS}"));
-            return format!(
-                "{server} can't write to your home folder{why}. If it is full or over quota, delete some files, for \
-                 example over SSH with your password; otherwise ask your administrator.{}",
-                offer.unwrap_or_default()
-            );
-        }
+        let by_kind = |of_desktop, of_application| by_kind(self.kind, of_desktop, of_application);
+        let loss = || text!("Unsaved work is lost if you end it.");
+        let if_stuck = |offer: Text| self.stuck().map(|_| offer.then(loss()));
+        let if_again = || text!("If this happens again, tell your administrator.");
+        let cannot_show = || {
+            by_kind(
+                text!(
+                    "{server} can't show your desktop; tell your administrator.",
+                    server
+                ),
+                text!(
+                    "{server} can't show your application; tell your administrator.",
+                    server
+                ),
+            )
+        };
         match &self.symptom {
-            _ if self.is_at_process_limit() => {
-                let offer = self.stuck().map(|_| format!(" Ending your session frees its processes. {LOSS}"));
-                format!(
-                    "You have reached your limit of processes on {server}{why}. Wait until some have ended, or ask your \
-                     administrator.{}",
-                    offer.unwrap_or_default()
-                )
-            }
-            Symptom::NoKey => format!(
-                "{server} could not prepare your login{why}; if this happens again, tell your administrator."
+            _ if self.is_about_home() => text!(
+                "{server} can't write to your home folder. If it is full or over quota, delete some files, for \
+                 example over SSH with your password; otherwise ask your administrator.",
+                server
+            )
+            .then(if_stuck(text!("Ending your session may free some space."))),
+            _ if self.is_at_process_limit() => text!(
+                "You have reached your limit of processes on {server}. Wait until some have ended, or ask your \
+                 administrator.",
+                server
+            )
+            .then(if_stuck(text!("Ending your session frees its processes."))),
+            Symptom::NoKey => text!("{server} could not prepare your login.", server).then(if_again()),
+            Symptom::NoTurn => by_kind(
+                text!("{server} is too busy to open your desktop, or does not answer.", server),
+                text!("{server} is too busy to open your application, or does not answer.", server),
             ),
-            Symptom::NoTurn => {
-                format!("{server} is too busy to open your {noun}, or does not answer.")
-            }
             Symptom::NotTried | Symptom::Screen(ScreenError::Refused) => {
-                format!("{server} does not let your account log in{why}; ask your administrator.")
+                text!("{server} does not let your account log in; ask your administrator.", server)
             }
-            _ if self.cause.is_some() => {
-                format!("{server} can't show your {noun}{why}; tell your administrator.")
-            }
-            Symptom::EndedAtOnce => format!(
-                "Your {noun} has ended right after its start. {}",
-                self.advice_after_early_end()
-            ),
-            Symptom::NoWindow(_) => "Your application has ended without showing a window. If this happens again, tell your \
-                administrator."
-                .to_owned(),
+            _ if self.cause.is_some() => cannot_show(),
+            Symptom::EndedAtOnce => by_kind(
+                text!("Your desktop has ended right after its start."),
+                text!("Your application has ended right after its start."),
+            )
+            .then(self.advice_after_early_end()),
+            Symptom::NoWindow(_) => text!("Your application has ended without showing a window.").then(if_again()),
             Symptom::Screen(error) | Symptom::Interrupted(error) => match error {
-                ScreenError::HostKey => {
-                    format!("{server} could not prove its identity; tell your administrator.")
-                }
-                ScreenError::NeedsMore => format!(
-                    "{server} asks for a password or a code, which this {noun} is not set up for; tell your administrator."
+                ScreenError::HostKey => text!("{server} could not prove its identity; tell your administrator.", server),
+                ScreenError::NeedsMore => text!(
+                    "{server} asks for a password or a code, which this session is not set up for; tell your administrator.",
+                    server
                 ),
-                ScreenError::NeedsKey => format!(
-                    "{server} asks for a key, which this {noun} is not set up for; tell your administrator."
+                ScreenError::NeedsKey => text!(
+                    "{server} asks for a key, which this session is not set up for; tell your administrator.",
+                    server
                 ),
-                ScreenError::Unanswered => {
-                    format!("The login to {server} was not completed in time.")
-                }
-                ScreenError::WrongAnswers => {
-                    format!("{server} has not accepted your password or code.")
-                }
-                ScreenError::Hangs => format!(
-                    "Your {noun} on {server} does not respond. Try again in a minute, or end the session. {LOSS}"
+                ScreenError::Unanswered => text!("The login to {server} was not completed in time.", server),
+                ScreenError::WrongAnswers => text!("{server} has not accepted your password or code.", server),
+                ScreenError::Hangs => by_kind(
+                    text!("Your desktop on {server} does not respond.", server),
+                    text!("Your application on {server} does not respond.", server),
+                )
+                .then(text!("Try again in a minute, or end the session."))
+                .then(loss()),
+                ScreenError::Crashed => by_kind(
+                    text!("Your desktop on {server} has crashed, and its programs have ended.", server),
+                    text!("Your application on {server} has crashed, and its programs have ended.", server),
+                )
+                .then(if_again()),
+                ScreenError::NotInstalled => text!(
+                    "The program {program} is not installed on {server}. Tell your administrator.",
+                    program = program_name(&self.command),
+                    server
                 ),
-                ScreenError::Crashed => format!(
-                    "Your {noun} on {server} has crashed, and its programs have ended. If this happens again, tell your \
-                     administrator."
-                ),
-                ScreenError::NotInstalled => format!(
-                    "The program {} is not installed on {server}. Tell your administrator.",
-                    program_name(&self.command)
-                ),
-                ScreenError::Program(error) => format!("{server} can't show your {noun}: {error}."),
-                ScreenError::Connection(_) | ScreenError::Refused => {
-                    format!("The connection to {server} failed.")
-                }
+                ScreenError::Program(_) => cannot_show(),
+                ScreenError::Connection(_) | ScreenError::Refused => text!("The connection to {server} failed.", server),
             },
         }
     }
@@ -493,16 +543,17 @@ impl From<Disconnected> for EndReason {
     }
 }
 
-fn handover_text(sessions: &[OtherSession]) -> String {
-    let place = match sessions {
-        [only] => format!("It may have opened in your other session, “{}”.", only.name),
-        _ => "It may have opened in one of your other sessions.".to_owned(),
-    };
-    format!("The application has shown no window here. {place}")
+/// Many languages need other words around each noun.
+pub(super) fn by_kind(kind: SessionKind, of_desktop: Text, of_application: Text) -> Text {
+    if kind.is_rootless() {
+        of_application
+    } else {
+        of_desktop
+    }
 }
 
-pub(super) fn text_of(notice: &Notice, desktop: &Desktop) -> String {
-    notice.text(desktop.node.short(), &runtime::local_time(notice.time))
+pub(super) fn text_of(notice: &Notice, desktop: &Desktop) -> Text {
+    notice.text(desktop.node.short(), languages::local_time(notice.time))
 }
 
 /// Returns the ID of a server's latest notice.
@@ -515,7 +566,6 @@ pub(super) fn last_notice(view: &FarmView, node: &NodeId) -> u64 {
 
 /// All logins of browsers come from the few addresses of the brokers.
 const BLOCKED: &str = "sshd is listening, so a firewall, its rate limit or fail2ban may block the address of this broker";
-const LOSS: &str = "Unsaved work is lost if you end it.";
 /// A desktop that is missing or crashes has gone from the page before this time. On a busy server, x2goserver's scripts
 /// alone take 15 s to end its session. An agent waits less, because it draws conclusions about the whole server.
 const SETTLED: Duration = Duration::from_secs(45);

@@ -16,7 +16,7 @@ use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
 use crate::keyed_limiter::KeyedLimiter;
 use crate::requests::{Desktop, NoDesktop, WantedDesktop};
-use crate::web::common::OtherSession;
+use crate::web::common::{Language, OtherSession};
 
 /// The services that all desktops of a broker share.
 #[derive(Debug)]
@@ -39,6 +39,7 @@ pub struct DesktopRequest {
     /// None without a cookie.
     pub credentials: Option<Credentials>,
     pub client: IpAddr,
+    pub language: Language,
     pub profile: String,
     pub wanted: WantedDesktop,
     pub size: Size,

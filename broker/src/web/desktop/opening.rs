@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use proto::notice::Cause;
 use proto::screen::{GO_ON, Report, ScreenRequest, ScreenSession};
-use proto::{PublicKey, SessionId};
+use proto::{PublicKey, SessionId, Text, text};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::choice::{Choice, Validity, Wait, find_session, sshd_settings};
-use super::ending::{EndReason, Symptom};
+use super::ending::{EndReason, Symptom, by_kind};
 use super::gate::{DesktopGate, DesktopRequest, DesktopServices, PromptOutcome};
 use super::relay::Shown;
 use super::ssh::{LoginKeys, Screen, ScreenError, SshLogin};
@@ -23,7 +23,7 @@ use crate::farm::agents::{Part, Position, Purpose, Turn};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::requests::{Desktop, NoDesktop};
-use crate::web::common::{BrowserSocket, ServerMessage};
+use crate::web::common::BrowserSocket;
 
 /// The opening of one desktop.
 pub(super) struct Opening<'a, G, S> {
@@ -210,9 +210,10 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             });
             let change = self.browser.wait_for(&text, change).await?;
             text = match change {
-                Some(Position::Waiting(place)) => format!(
-                    "Waiting for {}, which is opening other desktops. You are number {place} in line…",
-                    node.short()
+                Some(Position::Waiting(place)) => text!(
+                    "Waiting for {server}, which is opening other desktops. You are number {place} in line…",
+                    server = node.short(),
+                    place = place.to_string()
                 ),
                 Some(Position::Served | Position::NoQueue) => return Ok(turn),
                 Some(Position::Refused(step)) => {
@@ -274,7 +275,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             .begin_prompts(desktop, self.request.client)
             .ok_or(EndReason::TooSoon)?;
         let server = Some(desktop.node.as_str());
-        let login = match self.browser.send(ServerMessage::Progress { text }).await {
+        let login = match self.browser.show_progress(text).await {
             Ok(()) => self.browser.relay_prompts(server, prompts, login).await,
             Err(disconnected) => Err(disconnected),
         };
@@ -431,7 +432,7 @@ async fn select(
     let view = services.feed.view();
     let selection = Box::pin(services.gate.select(request, keys.public.clone()));
     let desktop = browser
-        .wait_for("Looking for your desktop…", selection)
+        .wait_for(&text!("Looking for your desktop…"), selection)
         .await??;
     Ok((
         Arc::new(Choice::new(desktop, &view, Instant::now())),
@@ -471,21 +472,32 @@ async fn suspend_for_takeover<G>(services: &DesktopServices<G>, desktop: &Deskto
     }
 }
 
-fn opening(desktop: &Desktop) -> String {
-    let verb = desktop.resume.as_ref().map_or("Starting", |_| "Resuming");
-    format!("{verb} your {}…", desktop.options.kind.noun())
+fn opening(desktop: &Desktop) -> Text {
+    let kind = desktop.options.kind;
+    match desktop.resume {
+        None => by_kind(
+            kind,
+            text!("Starting your desktop…"),
+            text!("Starting your application…"),
+        ),
+        Some(_) => by_kind(
+            kind,
+            text!("Resuming your desktop…"),
+            text!("Resuming your application…"),
+        ),
+    }
 }
 
-fn still_opening(desktop: &Desktop) -> String {
-    format!(
-        "This takes longer than usual. {} may be busy, or may be waiting for your home folder or a login script. Waiting for up \
+fn still_opening(desktop: &Desktop) -> Text {
+    text!(
+        "This takes longer than usual. {server} may be busy, or may be waiting for your home folder or a login script. Waiting for up \
          to three more minutes…",
-        desktop.node.short()
+        server = desktop.node.short()
     )
 }
 
-fn logging_in(desktop: &Desktop) -> String {
-    format!("Logging in to {}…", desktop.node.short())
+fn logging_in(desktop: &Desktop) -> Text {
+    text!("Logging in to {server}…", server = desktop.node.short())
 }
 
 /// Returns the routes to sshd, and its host key.

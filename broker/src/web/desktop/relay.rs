@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use proto::SessionId;
 use proto::notice::Notice;
 use proto::screen::{LINGER, Report, SILENCE_TIMEOUT};
+use proto::{SessionId, text};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::ending::{EndReason, Observation, SessionOutcome, Startup, last_notice, text_of};
+use super::ending::{
+    EndReason, Observation, SessionOutcome, Startup, by_kind, last_notice, text_of,
+};
 use super::ssh::Screen;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
@@ -67,12 +69,12 @@ impl Shown {
         let mut outcome = None;
         // Once also after a failure: a page that reconnects would take the session back from whoever has it now.
         for _ in 0..MAX_WAITS {
-            let text = &format!("Your {} is closing…", desktop.options.kind.noun());
-            if browser
-                .send(ServerMessage::Progress { text })
-                .await
-                .is_err()
-            {
+            let text = by_kind(
+                desktop.options.kind,
+                text!("Your desktop is closing…"),
+                text!("Your application is closing…"),
+            );
+            if browser.show_progress(&text).await.is_err() {
                 return Observation::BrowserGone;
             }
             let is_final =
@@ -135,7 +137,8 @@ impl Shown {
                     let id = warning.as_ref().map(|notice| notice.id);
                     if std::mem::replace(&mut last_warning, id) != id {
                         let text = warning.map(|notice| text_of(&notice, desktop)).unwrap_or_default();
-                        browser.send(ServerMessage::Warning { text: &text }).await?;
+                        let text = &browser.language().render(&text);
+                        browser.send(ServerMessage::Warning { text }).await?;
                     }
                 }
             }

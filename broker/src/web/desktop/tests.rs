@@ -147,7 +147,7 @@ fn observation_gives_the_reason_and_the_button() {
         Some(SessionOutcome::Notice {
             kind,
             cause,
-            text: "By order.".to_owned(),
+            text: "By order.".into(),
         })
     };
     for (desktop, observation, words, button, reconnects) in [

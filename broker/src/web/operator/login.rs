@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
-use proto::{BrokerUser, Permission, StaffRole};
+use proto::{BrokerUser, Permission, StaffRole, Text};
 use tracing::info;
 
 use super::sessions::Operator;
@@ -19,7 +19,8 @@ use crate::config::{Branding, LoginMethods};
 use crate::frontend::https::ClientAddress;
 use crate::requests::PageLogin;
 use crate::web::common::{
-    LoginPage, UNCHECKED, cookie_value, credentials_of, is_encrypted, login_socket, render,
+    Language, LoginPage, cookie_value, credentials_of, is_encrypted, login_socket, render,
+    unchecked,
 };
 
 /// Passes requests of operators on, and sends all others to the login, also users who have left the
@@ -49,7 +50,7 @@ pub(super) async fn require_permission(
 }
 
 pub(super) async fn form(State(page): PageState) -> Response {
-    page.login_page("")
+    page.login_page(Text::default())
 }
 
 pub(super) async fn log_in(
@@ -63,9 +64,9 @@ pub(super) async fn log_in(
         Ok(login) => login,
         Err(why) => {
             let problem = if why == WhyDenied::Unavailable {
-                UNCHECKED
+                unchecked()
             } else {
-                REFUSED
+                REFUSED.into()
             };
             return (StatusCode::FORBIDDEN, page.login_page(problem)).into_response();
         }
@@ -93,7 +94,7 @@ pub(super) async fn socket(
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     request: Request,
 ) -> Response {
-    login_socket(request, REFUSED, move |credentials| async move {
+    login_socket(request, REFUSED.into(), move |credentials| async move {
         let (login, _) = page.pass(credentials, client).await?;
         login.granted.authid.ok_or(WhyDenied::Unavailable)
     })
@@ -153,14 +154,15 @@ impl Page {
         Ok((login, role))
     }
 
-    fn login_page(&self, problem: &'static str) -> Response {
+    fn login_page(&self, problem: Text) -> Response {
         render(&LoginPage {
             site: &Branding {
-                title: "X2Go farm".to_owned(),
+                title: Some("X2Go farm".to_owned()),
                 ..Branding::default()
             },
+            language: &Language::default(),
             methods: LoginMethods::Password,
-            purpose: format!("For operators, on {}.", self.sources.farm.replica),
+            purpose: format!("For operators, on {}.", self.sources.farm.replica).into(),
             problem,
             user: String::new(),
             query: String::new(),

@@ -1,12 +1,12 @@
 //! The name, description and icon under which the page shows a profile or a session.
 
-use proto::{Session, SessionKind};
+use proto::{Session, SessionKind, Text, text};
 
 use crate::profiles::SessionProfile;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Card {
-    pub(super) name: String,
+    pub(super) name: Text,
     pub(super) description: String,
     pub(super) icon: Icon,
 }
@@ -28,7 +28,7 @@ impl Card {
         };
         let image = proto::icon_url(profile.icon()).ok();
         Self {
-            name: name_of(profile).to_owned(),
+            name: name_of(profile).into(),
             description: profile.description().to_owned(),
             icon: image.map_or_else(|| Icon::of(profile.kind(), command), Icon::Image),
         }
@@ -38,11 +38,11 @@ impl Card {
     pub(super) fn of_session(session: &Session) -> Self {
         let program = session.program();
         let name = match session.kind() {
-            Some(SessionKind::Shadow) => "View of a desktop".to_owned(),
-            Some(kind) if kind.is_rootless() => title_of(program).to_owned(),
-            Some(_) => format!("Desktop {program}"),
-            None if session.id.is_xpra() => "xpra session".to_owned(),
-            None => "Session".to_owned(),
+            Some(SessionKind::Shadow) => text!("View of a desktop"),
+            Some(kind) if kind.is_rootless() => title_of(program),
+            Some(_) => text!("Desktop {program}", program),
+            None if session.id.is_xpra() => text!("xpra session"),
+            None => text!("Session"),
         };
         Self {
             name,
@@ -57,8 +57,8 @@ impl Icon {
         Self::Symbol(match command {
             SessionKind::PUBLISHED => "published",
             "TERMINAL" => "terminal",
-            "SHADOW" | "RDP" => "desktop",
-            _ => kind.noun(),
+            _ if kind.is_rootless() && !matches!(command, "SHADOW" | "RDP") => "application",
+            _ => "desktop",
         })
     }
 }
@@ -70,13 +70,13 @@ pub(super) fn name_of(profile: &SessionProfile) -> &str {
 }
 
 /// Returns the title of a program that X2Go names by its purpose.
-fn title_of(program: &str) -> &str {
+fn title_of(program: &str) -> Text {
     match program {
-        "TERMINAL" => "Terminal",
-        "WWWBROWSER" => "Web browser",
-        "MAILCLIENT" => "Mail",
-        "OFFICE" => "Office",
-        SessionKind::PUBLISHED => "Applications",
-        other => other,
+        "TERMINAL" => text!("Terminal"),
+        "WWWBROWSER" => text!("Web browser"),
+        "MAILCLIENT" => text!("Mail"),
+        "OFFICE" => text!("Office"),
+        SessionKind::PUBLISHED => text!("Applications"),
+        other => other.into(),
     }
 }

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use proto::notice::Cause;
-use proto::{NodeId, SessionState, Username};
+use proto::{NodeId, SessionState, Text, Username, text};
 use runtime::LogLimit;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -23,6 +23,7 @@ use crate::frontend::form::field;
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::telemetry::audit::Field;
+use crate::web::common::Language;
 
 /// What a user wants, as in the form.
 #[derive(Debug)]
@@ -49,6 +50,7 @@ enum CommandError {
 /// Handles the form of a session.
 pub(super) async fn command(
     State(page): PageState,
+    Extension(language): Extension<Language>,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     headers: HeaderMap,
@@ -69,7 +71,7 @@ pub(super) async fn command(
         Ok(()) => Redirect::to("./").into_response(),
         Err(error) => {
             let (status, problem) = error.answer();
-            (status, page.list(&user, problem)).into_response()
+            (status, page.list(&language, &user, problem)).into_response()
         }
     }
 }
@@ -169,20 +171,20 @@ impl UserPage {
 
 impl CommandError {
     /// Returns the status and the text for the user.
-    fn answer(&self) -> (StatusCode, &'static str) {
+    fn answer(&self) -> (StatusCode, Text) {
         match self {
             Self::NoSuchSession => (
                 StatusCode::NOT_FOUND,
-                "You have no such session. Perhaps it has ended.",
+                text!("You have no such session. Perhaps it has ended."),
             ),
-            Self::UnknownAction => (StatusCode::BAD_REQUEST, "That is not possible."),
+            Self::UnknownAction => (StatusCode::BAD_REQUEST, text!("That is not possible.")),
             Self::Down(_) => (
                 StatusCode::BAD_GATEWAY,
-                "The server of this session does not answer. Try again later.",
+                text!("The server of this session does not answer. Try again later."),
             ),
             Self::Agent(_) => (
                 StatusCode::BAD_GATEWAY,
-                "That did not work. Try again, or ask your administrator.",
+                text!("That did not work. Try again, or ask your administrator."),
             ),
         }
     }

@@ -45,7 +45,7 @@ impl DesktopGate for PageGate {
         else {
             return Vec::new();
         };
-        Offers::new(&self.settings(), view, &user).sessions_on(node, &user)
+        Offers::new(&self.settings(), view, &user).sessions_on(node, &user, &request.language)
     }
 
     async fn logged_out(&self, request: &DesktopRequest) {

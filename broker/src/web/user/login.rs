@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, Uri, header};
-use proto::Secret;
+use proto::{Secret, Text, text};
 use tracing::info;
 
 use super::own_sessions::User;
@@ -20,15 +20,15 @@ use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::requests::{PageGate, PageLogin};
 use crate::web::common::{
-    EXPIRED, UNCHECKED, cookie_value, credentials_of, is_encrypted, login_socket,
+    Language, cookie_value, credentials_of, expired, is_encrypted, login_socket, unchecked,
 };
 
 pub(super) async fn log_in(
     State(page): PageState,
+    Extension(language): Extension<Language>,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
-    uri: Uri,
-    headers: HeaderMap,
+    (uri, headers): (Uri, HeaderMap),
     form: Bytes,
 ) -> Response {
     let _processing = permit.map(|Extension(permit)| permit.process());
@@ -41,11 +41,11 @@ pub(super) async fn log_in(
         Err(why) => {
             let form = match why {
                 WhyDenied::Expired if page.gate.can_change_passwords() => {
-                    page.password_form(&name, "")
+                    page.password_form(&language, &name, Text::default())
                 }
-                WhyDenied::Expired => page.login_form(EXPIRED, &name, &uri),
-                WhyDenied::Unavailable => page.login_form(UNCHECKED, &name, &uri),
-                _ => page.login_form(REFUSED, &name, &uri),
+                WhyDenied::Expired => page.login_form(&language, expired(), &name, &uri),
+                WhyDenied::Unavailable => page.login_form(&language, unchecked(), &name, &uri),
+                _ => page.login_form(&language, refused(), &name, &uri),
             };
             return (StatusCode::FORBIDDEN, form).into_response();
         }
@@ -53,7 +53,7 @@ pub(super) async fn log_in(
     let Some(authid) = granted.authid else {
         return (
             StatusCode::SERVICE_UNAVAILABLE,
-            page.login_form(UNCHECKED, &name, &uri),
+            page.login_form(&language, unchecked(), &name, &uri),
         )
             .into_response();
     };
@@ -68,7 +68,7 @@ pub(super) async fn socket(
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     request: Request,
 ) -> Response {
-    login_socket(request, REFUSED, move |credentials| async move {
+    login_socket(request, refused(), move |credentials| async move {
         let login = page.gate.pass(credentials, client, Terms::USUAL).await?;
         login.granted.authid.ok_or(WhyDenied::Unavailable)
     })
@@ -83,8 +83,8 @@ pub(super) async fn log_out(
     if let Some(credentials) = credentials_in(&headers) {
         page.gate.log_out(&credentials, client);
     }
-    let expired = format!("{COOKIE}=; Max-Age=0");
-    let mut response = ([(header::SET_COOKIE, expired)], Redirect::to("./")).into_response();
+    let removal = format!("{COOKIE}=; Max-Age=0");
+    let mut response = ([(header::SET_COOKIE, removal)], Redirect::to("./")).into_response();
     if page.gate.settings().frontends.login_methods.has_sign_on() {
         ProviderLogin::New.store(&mut response);
     }
@@ -150,8 +150,12 @@ fn read_cookie(value: &str) -> Option<Credentials> {
 const COOKIE: &str = "x2go-sessions";
 
 /// The same for all reasons, so that it does not confirm the password of an account without access.
-const REFUSED: &str = "User or password is wrong, or your account has no access. \
-    After several failures, the right password is refused for a while, too.";
+fn refused() -> Text {
+    text!(
+        "User or password is wrong, or your account has no access. \
+    After several failures, the right password is refused for a while, too."
+    )
+}
 
 #[cfg(test)]
 mod tests {

@@ -10,7 +10,7 @@ use crate::farm::view::FarmView;
 use crate::live_config::Settings;
 use crate::profiles::{BrowserExclusion, SessionProfile};
 use crate::requests::WantedDesktop;
-use crate::web::common::OtherSession;
+use crate::web::common::{Language, OtherSession};
 
 /// The profiles that a user may use, unless they are hidden from browsers.
 pub(super) struct Offers<'a> {
@@ -24,8 +24,8 @@ pub(super) struct Offers<'a> {
 pub(super) enum Resume {
     /// In the browser, through the profile with this ID.
     Here(String),
-    /// The name of the program that can do it.
-    OnlyWith(&'static str),
+    OnlyWithXpra,
+    OnlyWithX2GoClient,
     /// The broker shows no desktops, so there is nothing to explain.
     Unmentioned,
 }
@@ -78,16 +78,21 @@ impl<'a> Offers<'a> {
         let is_fit = |profile| server.is_some_and(|it| it.serves_browsers(profile));
         match profiles.iter().find(|profile| self.resumes(profile, own)) {
             Some(profile) if is_fit(profile) => Resume::Here(profile.id.to_string()),
-            _ if own.session.id.is_xpra() => Resume::OnlyWith("an xpra client"),
-            _ => Resume::OnlyWith("X2Go Client"),
+            _ if own.session.id.is_xpra() => Resume::OnlyWithXpra,
+            _ => Resume::OnlyWithX2GoClient,
         }
     }
 
-    pub(super) fn sessions_on(&self, node: &NodeId, user: &User) -> Vec<OtherSession> {
+    pub(super) fn sessions_on(
+        &self,
+        node: &NodeId,
+        user: &User,
+        language: &Language,
+    ) -> Vec<OtherSession> {
         let describe = |own: &OwnSession| {
             let profile = match self.to_resume(own) {
                 Resume::Here(id) => Some(id),
-                Resume::OnlyWith(_) | Resume::Unmentioned => None,
+                _ => None,
             };
             let started_with = own
                 .session
@@ -95,9 +100,11 @@ impl<'a> Offers<'a> {
                 .as_ref()
                 .and_then(|id| self.profile(id.as_str()));
             OtherSession {
-                name: started_with
-                    .map_or_else(|| Card::of_session(&own.session), Card::of_profile)
-                    .name,
+                name: language.render(
+                    &started_with
+                        .map_or_else(|| Card::of_session(&own.session), Card::of_profile)
+                        .name,
+                ),
                 session: own.session.id.to_string(),
                 profile,
             }
@@ -130,7 +137,12 @@ impl<'a> Offers<'a> {
             });
         }
         for starts in folders.values_mut() {
-            starts.sort_by_cached_key(|start| (start.needs_client, start.card.name.to_lowercase()));
+            starts.sort_by_cached_key(|start| {
+                (
+                    start.needs_client,
+                    start.card.name.to_string().to_lowercase(),
+                )
+            });
         }
         folders
     }

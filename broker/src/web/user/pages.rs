@@ -4,29 +4,31 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use proto::notice::{Kind, Notice};
-use proto::{NodeId, SessionState};
+use proto::{NodeId, SessionState, Text, plural, text};
 
 use super::card::{Card, Icon};
 use super::offers::{Resume, Start};
 use super::own_sessions::OwnSession;
 use crate::config::Branding;
-use crate::operator_service::text::ago;
+use crate::operator_service::text::{DAY, HOUR, MINUTE};
 use crate::profiles::SessionProfile;
+use crate::web::common::Language;
 
 #[derive(Debug, Template)]
 #[template(path = "user_page/sessions.html")]
 pub(super) struct SessionsPage<'a> {
     pub(super) site: &'a Branding,
+    pub(super) language: &'a Language,
     pub(super) account: String,
     pub(super) sessions: Vec<SessionRow>,
     /// By folder.
     pub(super) starts: BTreeMap<String, Vec<Start>>,
     /// Messages and warnings.
-    pub(super) notices: Vec<String>,
+    pub(super) notices: Vec<Text>,
     /// Why sessions were suspended or ended.
-    pub(super) outcomes: Vec<String>,
+    pub(super) outcomes: Vec<Text>,
     /// Why the last order failed.
-    pub(super) problem: &'static str,
+    pub(super) problem: Text,
 }
 
 /// A session in words that users know.
@@ -34,7 +36,7 @@ pub(super) struct SessionsPage<'a> {
 pub(super) struct SessionRow {
     card: Card,
     is_running: bool,
-    state: String,
+    state: Text,
     server: String,
     id: String,
     resume: Resume,
@@ -51,14 +53,29 @@ impl SessionRow {
         now: u64,
     ) -> Self {
         let session = &own.session;
-        let state = match session.state {
-            SessionState::Running => "Running",
-            SessionState::Suspended => "Suspended",
+        let server = own.node.as_str();
+        let age = (1..now)
+            .contains(&session.last_used)
+            .then(|| duration(now - session.last_used));
+        let state = match (session.state, age) {
+            (SessionState::Running, None) => text!("Running on {server}.", server),
+            (SessionState::Running, Some(duration)) => {
+                text!("Running for {duration} on {server}.", duration, server)
+            }
+            (SessionState::Suspended, None) => text!("Suspended on {server}.", server),
+            (SessionState::Suspended, Some(duration)) => {
+                text!("Suspended for {duration} on {server}.", duration, server)
+            }
         };
-        let state = match session.last_used {
-            since if since == 0 || since >= now => state.to_owned(),
-            since => format!("{state} for {}", ago(since, now)),
-        };
+        let state = state.then(
+            own.server_down
+                .then(|| text!("That server does not answer now.")),
+        );
+        let state = state.then(match resume {
+            Resume::OnlyWithXpra => Some(text!("Use an xpra client to open it.")),
+            Resume::OnlyWithX2GoClient => Some(text!("Use X2Go Client to open it.")),
+            Resume::Here(_) | Resume::Unmentioned => None,
+        });
         Self {
             card: profile.map_or_else(|| Card::of_session(session), Card::of_profile),
             is_running: session.state == SessionState::Running,
@@ -72,13 +89,25 @@ impl SessionRow {
     }
 }
 
+/// Only for the state of a session, so that a catalogue can inflect it.
+fn duration(seconds: u64) -> Text {
+    match seconds {
+        _ if seconds < 2 * MINUTE => plural!("{count} second", "{count} seconds", seconds),
+        _ if seconds < 2 * HOUR => plural!("{count} minute", "{count} minutes", seconds / MINUTE),
+        _ if seconds < 2 * DAY => plural!("{count} hour", "{count} hours", seconds / HOUR),
+        _ => plural!("{count} day", "{count} days", seconds / DAY),
+    }
+}
+
 /// Returns a notice as a line of the page. `profile` is the name of the profile of its session, if that is known.
-pub(super) fn line_of(node: &NodeId, notice: &Notice, profile: Option<&str>) -> String {
-    let time = runtime::local_time(notice.time);
-    let text = notice.text(node.short(), &time);
+pub(super) fn line_of(node: &NodeId, notice: &Notice, profile: Option<&str>) -> Text {
+    let time = languages::local_time(notice.time);
+    let text = notice.text(node.short(), time.clone());
     match profile {
-        _ if notice.kind == Kind::Message => format!("Message of {time}: {text}"),
-        Some(name) if notice.is_outcome() || notice.is_of_limit() => format!("{name}: {text}"),
+        _ if notice.kind == Kind::Message => text!("Message of {time}: {text}", time, text),
+        Some(name) if notice.is_outcome() || notice.is_of_limit() => {
+            text!("{name}: {text}", name, text)
+        }
         _ => text,
     }
 }

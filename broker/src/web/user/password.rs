@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http::{StatusCode, Uri};
-use proto::Secret;
+use proto::{Secret, Text, text};
 
 use super::state::{PageState, UserPage};
 use crate::auth::{WhyDenied, WhyKept};
@@ -14,24 +14,26 @@ use crate::config::Branding;
 use crate::frontend::form::field;
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
-use crate::web::common::{credentials_of, render};
+use crate::web::common::{Language, credentials_of, render};
 
 #[derive(Debug, Template)]
 #[template(path = "user_page/password.html")]
 struct PasswordPage<'a> {
     site: &'a Branding,
+    language: &'a Language,
     user: &'a str,
     /// Why the last attempt failed.
-    problem: &'static str,
+    problem: Text,
     /// Whether the form asks for the preset AUTHID.
     needs_cookie: bool,
 }
 
 impl UserPage {
     /// The form asks for the old password again, so that no page and no cookie contains it.
-    pub(super) fn password_form(&self, user: &str, problem: &'static str) -> Response {
+    pub(super) fn password_form(&self, language: &Language, user: &str, problem: Text) -> Response {
         render(&PasswordPage {
             site: &self.gate.settings().frontends.branding,
+            language,
             user,
             problem,
             needs_cookie: self.gate.needs_cookie(),
@@ -41,6 +43,7 @@ impl UserPage {
 
 pub(super) async fn change(
     State(page): PageState,
+    Extension(language): Extension<Language>,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     form: Bytes,
@@ -48,28 +51,39 @@ pub(super) async fn change(
     let _processing = permit.map(|Extension(permit)| permit.process());
     let credentials = credentials_of(&form);
     let user = credentials.user.clone();
-    let refuse =
-        |status: StatusCode, problem| (status, page.password_form(&user, problem)).into_response();
+    let refuse = |status: StatusCode, problem| {
+        (status, page.password_form(&language, &user, problem)).into_response()
+    };
     let new = Secret::new(field(&form, "new"));
     let repeated = Secret::new(field(&form, "repeated"));
     if new.expose().is_empty() || new.expose() != repeated.expose() {
-        return refuse(StatusCode::BAD_REQUEST, "Type the same new password twice.");
+        return refuse(
+            StatusCode::BAD_REQUEST,
+            text!("Type the same new password twice."),
+        );
     }
     let problem = match page.gate.change_password(credentials, new, client).await {
         Ok(None) => {
             return page.login_form(
-                "Your password was changed. Log in with the new one, here or in X2Go Client.",
+                &language,
+                text!(
+                    "Your password was changed. Log in with the new one, here or in X2Go Client."
+                ),
                 &user,
                 &Uri::default(),
             );
         }
         Ok(Some(WhyKept::Rejected)) => {
-            "The new password was not accepted. It may be too short, too simple, or one that you have used before."
+            text!(
+                "The new password was not accepted. It may be too short, too simple, or one that you have used before."
+            )
         }
-        Ok(Some(WhyKept::Off | WhyKept::NotByPam)) => "Passwords can't be changed here.",
-        Err(WhyDenied::Unavailable) => "Passwords can't be changed now. Try again later.",
+        Ok(Some(WhyKept::Off | WhyKept::NotByPam)) => text!("Passwords can't be changed here."),
+        Err(WhyDenied::Unavailable) => text!("Passwords can't be changed now. Try again later."),
         Ok(Some(WhyKept::Unproven)) | Err(_) => {
-            "The current password is wrong. After several failures, the right one is refused for a while, too."
+            text!(
+                "The current password is wrong. After several failures, the right one is refused for a while, too."
+            )
         }
     };
     refuse(StatusCode::FORBIDDEN, problem)

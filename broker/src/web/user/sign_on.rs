@@ -12,6 +12,7 @@ use axum::extract::State;
 use axum::response::{AppendHeaders, IntoResponse as _, Redirect, Response};
 use http::{HeaderMap, StatusCode, Uri, header};
 use logins::sign_on::SignOnAttempt;
+use proto::text;
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
 use tracing::info;
 
@@ -23,7 +24,7 @@ use crate::config::Branding;
 use crate::frontend::form::field;
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
-use crate::web::common::{is_from_other_site, render};
+use crate::web::common::{Language, is_from_other_site, render};
 use cookie::PendingSignOn;
 
 /// Leads to a desktop. A redirect would count as a link on the provider's site, which opens none.
@@ -31,6 +32,7 @@ use cookie::PendingSignOn;
 #[template(path = "user_page/continue.html")]
 struct ContinuePage<'a> {
     site: &'a Branding,
+    language: &'a Language,
     query: &'a str,
     needs_click: bool,
 }
@@ -38,6 +40,7 @@ struct ContinuePage<'a> {
 /// The cookie must be set under the host name to which the provider sends the browser back.
 pub(super) async fn to_public_address(
     State(page): PageState,
+    Extension(language): Extension<Language>,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     uri: Uri,
 ) -> Response {
@@ -46,12 +49,13 @@ pub(super) async fn to_public_address(
         Ok(provider) => {
             Redirect::to(&format!("{}authorize{query}", provider.page_url)).into_response()
         }
-        Err(refusal) => page.cannot_begin(client, &refusal, &uri),
+        Err(refusal) => page.cannot_begin(&language, client, &refusal, &uri),
     }
 }
 
 pub(super) async fn to_provider(
     State(page): PageState,
+    Extension(language): Extension<Language>,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     uri: Uri,
     headers: HeaderMap,
@@ -80,11 +84,12 @@ pub(super) async fn to_provider(
     };
     redirect
         .await
-        .unwrap_or_else(|refusal| page.cannot_begin(client, &refusal, &uri))
+        .unwrap_or_else(|refusal| page.cannot_begin(&language, client, &refusal, &uri))
 }
 
 pub(super) async fn callback(
     State(page): PageState,
+    Extension(language): Extension<Language>,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     uri: Uri,
@@ -98,7 +103,7 @@ pub(super) async fn callback(
             Some(_) => Redirect::to("./").into_response(),
             None => (
                 StatusCode::BAD_REQUEST,
-                page.login_form(UNKNOWN_ATTEMPT, "", &Uri::default()),
+                page.login_form(&language, text!("This sign-on has expired, or was not begun in this browser. Allow cookies for this site, and try again."), "", &Uri::default()),
             )
                 .into_response(),
         };
@@ -117,7 +122,12 @@ pub(super) async fn callback(
         );
         (
             StatusCode::FORBIDDEN,
-            page.login_form(NOT_SIGNED_ON, "", &pending.link),
+            page.login_form(
+                &language,
+                text!("The sign-on was cancelled, or the sign-on service has refused it."),
+                "",
+                &pending.link,
+            ),
         )
             .into_response()
     } else {
@@ -126,13 +136,15 @@ pub(super) async fn callback(
             code,
             issuer: field(query, "iss"),
         };
-        let mut login = page.log_in_with(callback, &pending, client).await;
+        let mut login = page
+            .log_in_with(&language, callback, &pending, client)
+            .await;
         if let Ok(response) = &mut login
             && ProviderLogin::read(&headers) == ProviderLogin::New
         {
             ProviderLogin::Any.store(response);
         }
-        login.unwrap_or_else(|refusal| page.show_refusal(&refusal, &pending.link))
+        login.unwrap_or_else(|refusal| page.show_refusal(&language, &refusal, &pending.link))
     };
     (
         AppendHeaders([(header::SET_COOKIE, pending.removal())]),
@@ -144,6 +156,7 @@ pub(super) async fn callback(
 impl UserPage {
     async fn log_in_with(
         &self,
+        language: &Language,
         callback: SignOnCallback,
         pending: &PendingSignOn,
         client: IpAddr,
@@ -175,6 +188,7 @@ impl UserPage {
         let next = match desktop_query(&pending.link) {
             Some(query) => render(&ContinuePage {
                 site: &self.gate.settings().frontends.branding,
+                language,
                 query: &query,
                 // Opening a desktop takes it from its client, which no other site may cause.
                 needs_click: pending.is_from_other_site,
@@ -189,43 +203,55 @@ impl UserPage {
             .into_response())
     }
 
-    fn cannot_begin(&self, client: IpAddr, refusal: &SignOnAnswer, link: &Uri) -> Response {
+    fn cannot_begin(
+        &self,
+        language: &Language,
+        client: IpAddr,
+        refusal: &SignOnAnswer,
+        link: &Uri,
+    ) -> Response {
         self.gate.report_failed_sign_on(client, refusal);
-        self.show_refusal(refusal, link)
+        self.show_refusal(language, refusal, link)
     }
 
-    fn show_refusal(&self, refusal: &SignOnAnswer, link: &Uri) -> Response {
-        let name = &refusal.name;
+    fn show_refusal(&self, language: &Language, refusal: &SignOnAnswer, link: &Uri) -> Response {
+        let name = refusal.name.as_str();
         let mut status = StatusCode::FORBIDDEN;
         let text = match refusal.result() {
-            SignOnResult::NoAccount => &format!(
-                "You have signed on as “{name}”, but there is no user account with this name here."
+            SignOnResult::NoAccount => text!(
+                "You have signed on as “{name}”, but there is no user account with this name here.",
+                name
             ),
             SignOnResult::AccountRefused => {
-                &format!("You have signed on as “{name}”, but this account has no access here.")
+                text!(
+                    "You have signed on as “{name}”, but this account has no access here.",
+                    name
+                )
             }
-            SignOnResult::PasswordExpired => &format!(
-                "The password of the account “{name}” has expired. Change it first, or ask your administrator."
+            SignOnResult::PasswordExpired => text!(
+                "The password of the account “{name}” has expired. Change it first, or ask your administrator.",
+                name
             ),
             SignOnResult::TooWeak => {
-                "This site needs a stronger sign-on, such as one with a second factor. Try again."
+                text!(
+                    "This site needs a stronger sign-on, such as one with a second factor. Try again."
+                )
             }
             SignOnResult::NoName => {
-                "The sign-on service has sent no user name, or has not verified your mail address."
+                text!(
+                    "The sign-on service has sent no user name, or has not verified your mail address."
+                )
             }
-            SignOnResult::Invalid => "Your sign-on could not be confirmed. Try again.",
+            SignOnResult::Invalid => text!("Your sign-on could not be confirmed. Try again."),
             SignOnResult::Unavailable | SignOnResult::ClientRefused | SignOnResult::Accepted => {
                 status = StatusCode::SERVICE_UNAVAILABLE;
-                "Single sign-on does not work at the moment. Try again later."
+                text!("Single sign-on does not work at the moment. Try again later.")
             }
         };
-        let mut response = (status, self.login_form(text, "", link)).into_response();
+        let mut response = (status, self.login_form(language, text, "", link)).into_response();
         if status == StatusCode::FORBIDDEN && refusal.result() != SignOnResult::Invalid {
             ProviderLogin::New.store(&mut response);
         }
         response
     }
 }
-
-const UNKNOWN_ATTEMPT: &str = "This sign-on has expired, or was not begun in this browser. Allow cookies for this site, and try again.";
-const NOT_SIGNED_ON: &str = "The sign-on was cancelled, or the sign-on service has refused it.";

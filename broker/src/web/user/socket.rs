@@ -54,6 +54,7 @@ fn parse(request: &Request, client: IpAddr) -> Option<DesktopRequest> {
     Some(DesktopRequest {
         credentials: credentials_in(request.headers()),
         client,
+        language: request.extensions().get().cloned().unwrap_or_default(),
         profile: field("profile"),
         wanted: match field("session").as_str() {
             "" => WantedDesktop::Any,

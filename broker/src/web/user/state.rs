@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::Uri;
-use proto::SessionProfileId;
+use languages::SiteLanguages;
+use proto::{SessionProfileId, Text, text};
 use runtime::Clock;
 
 use super::offers::Offers;
@@ -14,13 +15,14 @@ use super::pages::{SessionRow, SessionsPage, line_of};
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::form::field;
 use crate::requests::PageGate;
-use crate::web::common::{LoginPage, render};
+use crate::web::common::{Language, LoginPage, render};
 use crate::web::desktop::DesktopServices;
 
 /// What the page needs of the replica.
 #[derive(Debug)]
 pub struct UserPage {
     pub gate: PageGate,
+    pub languages: SiteLanguages,
     pub feed: FeedHandle,
     pub clock: Clock,
     pub desktops: DesktopServices<PageGate>,
@@ -30,16 +32,25 @@ pub(super) type PageState = State<Arc<UserPage>>;
 
 impl UserPage {
     /// `user` is the name that was typed before. If `uri` names a desktop, the login leads there.
-    pub(super) fn login_form(&self, problem: &str, user: &str, uri: &Uri) -> Response {
+    pub(super) fn login_form(
+        &self,
+        language: &Language,
+        problem: Text,
+        user: &str,
+        uri: &Uri,
+    ) -> Response {
         let settings = self.gate.settings();
         let purpose = match settings.frontends.novnc {
-            Some(_) => "Open your desktop in this browser, or suspend and end your sessions.",
-            None => "See, suspend and end your sessions on all servers.",
+            Some(_) => {
+                text!("Open your desktop in this browser, or suspend and end your sessions.")
+            }
+            None => text!("See, suspend and end your sessions on all servers."),
         };
         render(&LoginPage {
             site: &settings.frontends.branding,
             methods: settings.frontends.login_methods,
-            purpose: purpose.to_owned(),
+            language,
+            purpose,
             problem,
             user: user.to_owned(),
             query: desktop_query(uri).unwrap_or_default(),
@@ -48,7 +59,7 @@ impl UserPage {
     }
 
     /// Shows the sessions of an account. `problem` tells why the last order failed.
-    pub(super) fn list(&self, user: &User, problem: &'static str) -> Response {
+    pub(super) fn list(&self, language: &Language, user: &User, problem: Text) -> Response {
         let now = self.clock.since_epoch().as_secs();
         let view = self.feed.view();
         let settings = self.gate.settings();
@@ -79,6 +90,7 @@ impl UserPage {
         };
         render(&SessionsPage {
             site: &settings.frontends.branding,
+            language,
             account: user.account.to_string(),
             sessions: sessions.iter().map(shown).collect(),
             starts: offers.to_start(&sessions),

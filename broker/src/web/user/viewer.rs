@@ -5,8 +5,8 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use http::{HeaderMap, StatusCode, Uri, header};
-use proto::SessionKind;
 use proto::screen::Clipboard;
+use proto::{SessionKind, Text};
 
 use super::card::name_of;
 use super::offers::Offers;
@@ -15,12 +15,14 @@ use super::state::PageState;
 use crate::config::Branding;
 use crate::frontend::form::field;
 use crate::frontend::https::ClientAddress;
-use crate::web::common::{is_from_other_site, render};
+use crate::requests::NoDesktop;
+use crate::web::common::{Language, is_from_other_site, render};
 
 #[derive(Debug, Template)]
 #[template(path = "user_page/desktop.html")]
 struct DesktopPage<'a> {
     site: &'a Branding,
+    language: &'a Language,
     name: &'a str,
     kind: SessionKind,
     is_published: bool,
@@ -30,14 +32,22 @@ struct DesktopPage<'a> {
     scripts_version: String,
 }
 
+impl DesktopPage<'_> {
+    /// All of them, because the server also names texts.
+    fn texts_of_script(&self) -> String {
+        self.language.to_json(|_| true)
+    }
+}
+
 pub(super) async fn page(
     State(page): PageState,
+    Extension(language): Extension<Language>,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
     let Some(user) = page.user(&headers, client).await else {
-        return page.login_form("", "", &uri);
+        return page.login_form(&language, Text::default(), "", &uri);
     };
     // The page takes over a running session at once, so a link on another site must not open it.
     if is_from_other_site(&headers) {
@@ -50,11 +60,12 @@ pub(super) async fn page(
     let profile = Offers::new(&settings, &view, &user).profile(&id);
     let Some((profile, options)) = profile.and_then(|it| Some((it, it.browser.as_ref().ok()?)))
     else {
-        let list = page.list(&user, "You may not open this desktop in a browser.");
+        let list = page.list(&language, &user, NoDesktop::NoSuchProfile.text());
         return (StatusCode::NOT_FOUND, list).into_response();
     };
     let page = render(&DesktopPage {
         site: &settings.frontends.branding,
+        language: &language,
         name: name_of(profile),
         kind: options.kind,
         is_published: profile.is_published(),

@@ -56,15 +56,15 @@ fn subfolders_follow_the_umask_and_stay_in_their_folder() {
 
     symlink("a", site.path("link")).unwrap();
     for path in [&["link", "new"][..], &["a", "b", "c"]] {
-        let expected = failed("A file or a link has the name of a folder");
+        let expected = failed("A file or a link has the name of a folder.");
         assert_eq!(site.mkdir(path), expected);
     }
     for name in ["", ".", "..", "b/new", site.path("new").to_str().unwrap()] {
-        let expected = failed("This is not a name for a file");
+        let expected = failed("This is not a name for a file.");
         assert_eq!(site.mkdir(&["a", name]), expected, "{name}");
     }
     assert!(matches!(site.mkdir(&["a"; 64]), FileReply::Created { .. }));
-    let expected = failed("The folders are nested too deeply");
+    let expected = failed("The folders are nested too deeply.");
     assert_eq!(site.mkdir(&["z"; 65]), expected);
     assert_eq!(site.n_files(), 2);
 }
@@ -94,7 +94,7 @@ fn archive_keeps_names_and_links_and_reports_what_it_lacks() {
     assert_eq!(json!(unpack(&bytes)), expected);
     assert_eq!(
         json!(closed)["warning"],
-        "Left out because of their permissions, type or name: top/..\\x, top/pipe.\n\
+        "Left out because of their permissions, type or name: top/..\\x, top/pipe. \
          Stored without their contents, as links that lead out of the folder: top/loop"
     );
 }
@@ -161,8 +161,11 @@ fn archive_is_written_as_it_is_read_and_fails_if_a_file_shrinks() {
     file.set_len(0).unwrap();
     let (bytes, closed) = site.read_to_end();
     assert!(bytes.len() < 2 << 20, "{}", bytes.len());
-    let expected = failed("top/huge: The file has changed during the download");
-    assert_eq!(closed, expected);
+    let expected = "top/huge: The file has changed during the download";
+    assert!(
+        matches!(&closed, FileReply::Failed { text, .. } if text == expected),
+        "{closed:?}"
+    );
 }
 
 #[test]
@@ -177,6 +180,8 @@ fn tree_beyond_the_limit_is_refused_before_its_first_byte() {
     fs::write(site.path("top/more"), "").unwrap();
     assert_eq!(
         site.archive("top"),
-        failed("This folder has more than 10,000 files and folders; pack it into an archive first")
+        failed(
+            "This folder has more than 10,000 files and folders; pack it into an archive first."
+        )
     );
 }

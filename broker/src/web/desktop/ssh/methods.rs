@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::{MAX_PROMPTS, Prompt, PromptKind, Secret};
+use proto::{MAX_PROMPTS, Prompt, PromptKind, Secret, text};
 use russh::MethodKind;
 use russh::client::{AuthResult, Handle, Handler, KeyboardInteractiveAuthResponse as Step};
 use russh::keys::{PrivateKey, PrivateKeyWithHashAlg};
@@ -79,9 +79,9 @@ impl<H: Handler> AuthMethods<'_, H> {
                     return Err(ScreenError::WrongAnswers);
                 }
                 prompter
-                    .tell(Prompt::new(
+                    .tell(Prompt::own(
                         PromptKind::Error,
-                        "That was not accepted. Try again.",
+                        &text!("That was not accepted. Try again."),
                     ))
                     .await?;
             }
@@ -93,7 +93,9 @@ impl<H: Handler> AuthMethods<'_, H> {
                 is_interactive = prompter.n_answers > answers_before;
                 result
             } else if offered.contains(&MethodKind::Password) {
-                let password = prompter.ask(Prompt::question("Password:", false)).await?;
+                let password = prompter
+                    .ask(Prompt::own(PromptKind::Password, &text!("Password:")))
+                    .await?;
                 self.connection
                     .authenticate_password(self.account, password.expose())
                     .await?

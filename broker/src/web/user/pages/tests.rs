@@ -7,6 +7,7 @@ use proto::screen::BrowserSshd;
 use proto::{PublicKey, Session, SessionId, SessionState};
 use tokio::time::Instant;
 
+use super::{Language, Text};
 use super::{Resume, SessionRow, SessionsPage};
 use crate::config::Branding;
 use crate::farm::view::testing::{node, server_with_starts, session, user, view_with};
@@ -75,7 +76,7 @@ fn with_profiles(name: &str, text: &str) -> String {
     let offers = Offers::of_profiles(Some(profiles.iter().collect()), &view);
     let page = SessionsPage {
         site: &Branding {
-            title: "Institute of Physics".to_owned(),
+            title: Some("Institute of Physics".to_owned()),
             ..Branding::default()
         },
         account: "alice".to_owned(),
@@ -88,7 +89,8 @@ fn with_profiles(name: &str, text: &str) -> String {
         starts: offers.to_start(&[own]),
         notices: Vec::new(),
         outcomes: Vec::new(),
-        problem: "",
+        problem: Text::default(),
+        language: &Language::default(),
     };
     render(name, &page)
 }
@@ -164,7 +166,8 @@ fn sessions_are_named_as_users_know_them() {
         starts: BTreeMap::new(),
         notices: Vec::new(),
         outcomes: Vec::new(),
-        problem: "",
+        problem: Text::default(),
+        language: &Language::default(),
     };
     let html = render("sessions", &page);
     for expected in [
