@@ -1,5 +1,6 @@
 //! The servers on the first page: a table for a few, and for many a picture, in which they are grouped by a label.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::operator::Server;
@@ -126,7 +127,14 @@ impl<'a> FarmMap<'a> {
             max_rows = MAX_ROWS;
         }
         if !groups.is_empty() || rows.len() > max_rows {
-            rows.sort_by_key(|server| (Condition::of(server), u32::MAX - load(server)));
+            rows.sort_by_key(|server| {
+                let is_up = !matches!(ServerState::of(server), ServerState::Down);
+                (
+                    Condition::of(server),
+                    is_up,
+                    Reverse(is_up.then(|| load(server))),
+                )
+            });
         }
         let n_omitted = rows.len().saturating_sub(max_rows);
         rows.truncate(max_rows);
