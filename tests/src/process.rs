@@ -130,6 +130,14 @@ impl Process {
             // nsenter stops when its child stops, and would then never notice its end.
             send_signal(self.child.id(), "CONT")?;
         }
+        if name == "STOP" {
+            // One thread stops the others, so they go on until that one gets a CPU.
+            wait_for(TIMEOUT, || {
+                Progress::when(!proc::can_run(self.target), || {
+                    format!("{} still runs", self.name)
+                })
+            })?;
+        }
         Ok(())
     }
 

@@ -58,3 +58,17 @@ pub(super) fn time_without_cpu(pid: u32) -> Option<Duration> {
         .map(Duration::from_nanos)
         .reduce(|sum, delay| sum + delay)
 }
+
+/// Returns whether a thread of the process runs, or sleeps until an event.
+pub(super) fn can_run(pid: u32) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut stats =
+        threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+    stats.any(|stat| {
+        stat.rsplit_once(") ")
+            .is_some_and(|(_, rest)| rest.starts_with(['R', 'S']))
+    })
+}
