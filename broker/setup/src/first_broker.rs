@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use broker::cli::terminal::print;
 use broker::config::edit::{Key, Settings};
 use pki::{
-    CaLocation, FarmName, NodeName, Role, StoredCa, load_identity_as_root, member_directory,
+    CaLocation, FarmName, NodeName, Role, StoredCa, listed_brokers, load_identity_as_root,
+    member_directory,
 };
 use provision::systemd::{AGENT_UNIT, BROKER_UNIT, CA_UNIT, is_active};
 use provision::{
@@ -69,6 +70,12 @@ pub(crate) async fn run(options: &Setup) -> Result<()> {
     }
     match facts.mode {
         Mode::CreateFarm | Mode::JoinOwnCa => invite_server(host, &facts.broker.node).await,
+        Mode::Change
+            if given.is_some()
+                && listed_brokers(&host.path(member_directory(Role::Auth))).len() > 1 =>
+        {
+            print("To give this certificate to the other brokers, run: x2gobrokerctl push\n")
+        }
         Mode::Change if facts.broker.is_in_farm() => Ok(()),
         Mode::Change => print(
             "This broker is in no farm. To create one, install x2gobroker-ca, and run this program without \

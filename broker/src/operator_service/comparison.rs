@@ -164,11 +164,11 @@ pub(super) fn compare_files(brokers: &BTreeMap<NodeId, HealthResponse>) -> Findi
 fn note(node: &NodeId, path: &str, relation: Relation, others: &str) -> String {
     match relation {
         Relation::Behind(_) => format!(
-            "{node} is behind: {path} is newer on {others}; if that change is right, run there: x2gobrokerctl push"
+            "{node} is behind: {path} is newer on {others}; if that change is right, run on {others}: x2gobrokerctl push"
         ),
         Relation::Conflict(_) => format!("{path} has changed on both {node} and {others}; {MERGE}"),
         Relation::Missing => format!(
-            "{node} lacks {path} of {others}; delete it there, or run there: x2gobrokerctl push"
+            "{node} lacks {path} of {others}; on {others}, delete it, or run: x2gobrokerctl push"
         ),
         Relation::Ahead | Relation::Unknown => {
             format!("{path} differs between {node} and {others}")

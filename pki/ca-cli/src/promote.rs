@@ -46,7 +46,7 @@ impl Options {
             let start = [UnitAction::Enable, UnitAction::Restart];
             plan.apply(
                 start.map(|action| Change::units(action, &[CA_UNIT])),
-                NEXT_STEPS,
+                NEXT_STEPS.replace("THIS-HOST", host.name()?.as_str()),
             );
         } else {
             plan.say(format!(
@@ -108,7 +108,8 @@ fn describe(promoted: &Promoted, known: &Knowledge, clock: &Clock) -> String {
 const PROGRAM: &str = "x2gobroker-ca";
 const NEXT_STEPS: &str = "\
 Started x2gobroker-ca.service. Hosts that reach its port, by default 7467, find it within a minute.
-To replace the lost broker and get a new spare, run on its successor:
+If the old CA host still runs and is to go, run there: x2gobrokerctl retire
+To replace that broker and get a new spare, run on its successor:
   x2gobroker-setup --from THIS-HOST --replace --spare-ca
 If the brokers share their SSH host keys, add --ssh-host-keys. If they have floating addresses, set up keepalived there, too.
 ";

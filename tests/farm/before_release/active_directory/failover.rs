@@ -80,7 +80,7 @@ fn set_up(lab: &Lab, brokers: [&Booted<'_>; 2], server: &Booted<'_>) {
     );
     install(server, &packages, ON_SERVER);
     shell(server, &join_command(first, "--any-node"));
-    type_in(
+    shell(
         second,
         "x2gobroker-setup --from broker1 --spare-ca --ssh-host-keys",
     );
