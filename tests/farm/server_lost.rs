@@ -241,5 +241,5 @@ const PACE: Duration = Duration::from_millis(50);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The failure detector needs several missed gossip rounds.
 const DROP_TIMEOUT: Duration = Duration::from_secs(120);
-/// 10 s according to SECURITY.md; the rest is for a busy machine.
+/// 10 s according to docs/guarantees.md; the rest is for a busy machine.
 const REVOCATION_TIMEOUT: Duration = Duration::from_secs(60);

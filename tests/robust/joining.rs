@@ -616,7 +616,7 @@ fn root_runs_commands_as_the_owner_of_the_ca() {
     assert!(error.contains(expected), "{error}");
 }
 
-/// 10 s according to SECURITY.md; the rest is for a busy machine.
+/// 10 s according to docs/guarantees.md; the rest is for a busy machine.
 const REVOCATION_TIMEOUT: Duration = Duration::from_secs(60);
 const LOGIN_PAUSE: Duration = Duration::from_millis(100);
 /// Renewals are due at once, since the validity starts a minute early.

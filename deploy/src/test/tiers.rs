@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn each_guarantee_names_tests_that_ci_runs() {
         let tests = find_tests().unwrap();
-        let text = std::fs::read_to_string(root().join("SECURITY.md")).unwrap();
+        let text = std::fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
         let section = text
             .split("\n## ")
             .find(|section| section.starts_with("Guarantees"));
