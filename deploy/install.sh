@@ -23,6 +23,7 @@ grep '^x2go' files.txt | while read -r package mode owner group source folder; d
 done
 ln -sf ../sbin/x2gobroker-daemon "$dir/usr/bin/x2gobroker"
 sh -e manual.sh "$dir"
+install -D --mode=0644 --target-directory="$dir/usr/share/licenses/x2gobroker" "${SOURCES:-..}/LICENSE" "$programs/third-party-licences.txt"
 if [ -d "$programs/novnc" ]; then
 	mkdir -p "$dir/usr/share/x2gobroker-daemon"
 	cp --recursive "$programs/novnc" "$dir/usr/share/x2gobroker-daemon"

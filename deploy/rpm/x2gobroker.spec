@@ -111,14 +111,14 @@ recognise each other. One host of the farm needs it.
 %install
 sh -e install.sh %{buildroot} "$PWD/programs" >/dev/null
 sh -e rpm/file-lists.sh
-rm -r %{buildroot}/usr/lib/pam.d %{buildroot}/usr/lib/x2go/extensions
+rm -r %{buildroot}/usr/share/licenses/x2gobroker %{buildroot}/usr/lib/pam.d %{buildroot}/usr/lib/x2go/extensions
 install -m 755 -t %{buildroot}/usr/lib/x2gobroker rpm/connect-agent x2goserver/000_x2gobroker-wake
 install -D -m 644 rpm/README.browser %{buildroot}/usr/share/doc/x2gobroker-browser/README
 install -m 644 -t %{buildroot}/etc/pam.d rpm/pam.d/*
 install -D -m 644 -t %{buildroot}/usr/lib/firewalld/services rpm/firewalld/*
 install -D -m 644 -t %{buildroot}/usr/share/selinux/packages rpm/x2gobroker-keys-command.cil
 for package in daemon agent common ca; do
-    install -D -m 644 -t %{buildroot}/usr/share/licenses/x2gobroker-$package LICENSE
+    install -D -m 644 -t %{buildroot}/usr/share/licenses/x2gobroker-$package LICENSE programs/third-party-licences.txt
 done
 mkdir -p %{buildroot}/usr/share/bash-completion/completions
 $EMULATOR programs/x2gobrokerctl completion bash >%{buildroot}/usr/share/bash-completion/completions/x2gobrokerctl

@@ -1,5 +1,7 @@
 //! `cargo xtask package` and `install`: packages for this machine's distribution, from `deploy/files.txt`.
 
+pub(crate) mod materials;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -95,6 +97,7 @@ pub(crate) fn package(options: &Options) -> Result<()> {
         fs::remove_dir_all(programs.join(NOVNC))
             .context("can't remove an earlier copy of noVNC")?;
     }
+    write_licences(&programs, &[std::env::consts::ARCH])?;
     if options.programs.is_none() {
         build(&options.profile)?;
     }
@@ -122,6 +125,14 @@ pub(crate) fn fetch_novnc(programs: &Path) -> Result<()> {
     let mut fetch = Command::new("sh");
     fetch.args(["-e", "deploy/novnc.sh"]);
     run("noVNC", fetch.arg(programs.join(NOVNC)))
+}
+
+/// Puts the licences of the crates beside the programs, where the scripts that build packages find them.
+pub(crate) fn write_licences(programs: &Path, cpus: &[&str]) -> Result<()> {
+    let file = programs.join(LICENCES);
+    fs::create_dir_all(programs).with_context(|| format!("can't create {}", programs.display()))?;
+    fs::write(&file, materials::licences(cpus)?)
+        .with_context(|| format!("can't write {}", file.display()))
 }
 
 /// Builds the packaged programs with a profile of Cargo. Returns their folder.
@@ -158,6 +169,7 @@ pub(crate) fn install(programs: &Path, root: &Path) -> Result<()> {
     let programs = fs::canonicalize(programs)
         .with_context(|| format!("there is no directory {}", programs.display()))?;
     let root = std::path::absolute(root).context("the current directory does not exist")?;
+    write_licences(&programs, &[std::env::consts::ARCH])?;
     let mut install = Command::new("sh");
     install.args(["-e", "deploy/install.sh"]);
     run("installation", install.arg(&root).arg(programs))?;
@@ -166,6 +178,7 @@ pub(crate) fn install(programs: &Path, root: &Path) -> Result<()> {
 }
 
 const NOVNC: &str = "novnc";
+const LICENCES: &str = "third-party-licences.txt";
 
 #[cfg(test)]
 mod tests;

@@ -3,7 +3,6 @@
 //! The steps run in a system with fixed tools and paths, see `deploy/release`, so the same commit and key give the
 //! same bytes.
 
-mod materials;
 pub(crate) mod passed;
 
 use std::fs;
@@ -13,7 +12,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{cargo, programs, without_crate_variables};
-use crate::package::{Format, fetch_novnc, program_names};
+use crate::package::{Format, fetch_novnc, materials, program_names, write_licences};
 use crate::repository::{Signer, Signing};
 use crate::steps::{empty_folder, root, run, say};
 use crate::{git, machine, test};
@@ -244,6 +243,7 @@ impl Build {
         let programs = programs_for(cpu);
         let names = Vec::from_iter(program_names());
         fetch_novnc(&self.folder().join(&programs))?;
+        write_licences(&self.folder().join(&programs), &[cpu])?;
         let record = self.folder().join(&programs).join("commit");
         unless_recorded(&record, self.commit_of_programs.as_bytes(), || {
             step("programs", "deploy/release/compile.sh", &names)
@@ -299,10 +299,7 @@ impl Build {
             "x2gobroker.cdx.json",
             materials::bill(&self.version(), &crates, novnc.trim()),
         )?;
-        write(
-            "third-party-licences.txt",
-            materials::licences(&self.folder().join("vendor"), &crates)?,
-        )?;
+        write_licences(repository, &CPUS)?;
         let compress = format!("gzip -9 --no-name <source.tar >{REPOSITORY}/x2gobroker.tar.gz");
         run(
             "compression of the sources",

@@ -151,6 +151,10 @@ fn files_are_installed_where_other_distributions_have_them() {
         ("usr/sbin/x2gobrokerctl", 0o755),
         ("usr/share/man/man8/x2gobrokerctl.8", 0o644),
         (
+            "usr/share/licenses/x2gobroker/third-party-licences.txt",
+            0o644,
+        ),
+        (
             "usr/share/doc/x2gobroker-common/docs/images/operator-page.png",
             0o644,
         ),

@@ -1,18 +1,19 @@
 //! The crates in the shipped programs, as a bill of materials and as a collection of their licences.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cargo::cargo;
 use crate::steps::root;
 
 /// A dependency from crates.io.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Crate {
+pub(crate) struct Crate {
     name: String,
     version: String,
     /// An SPDX expression.
@@ -33,7 +34,7 @@ impl Crate {
 }
 
 /// Returns the crates that are compiled into the programs, without those that only the build needs.
-pub(super) fn shipped_crates(cpus: &[&str]) -> Result<BTreeSet<Crate>> {
+pub(crate) fn shipped_crates(cpus: &[&str]) -> Result<BTreeSet<Crate>> {
     let mut tree = cargo(&[
         "tree",
         "--locked",
@@ -47,21 +48,25 @@ pub(super) fn shipped_crates(cpus: &[&str]) -> Result<BTreeSet<Crate>> {
             .map(|cpu| format!("--target={cpu}-unknown-linux-gnu")),
     );
     tree.args(["--prefix", "none", "--format", "{p}|{l}"]);
-    let done = tree
+    let lines = output(tree)?;
+    Ok(lines.lines().filter_map(Crate::parse).collect())
+}
+
+fn output(mut cargo: Command) -> Result<String> {
+    let done = cargo
         .current_dir(root())
         .output()
         .context("can't start cargo")?;
     ensure!(
         done.status.success(),
-        "cargo tree failed: {}",
+        "cargo can't list the crates: {}",
         String::from_utf8_lossy(&done.stderr)
     );
-    let lines = String::from_utf8_lossy(&done.stdout);
-    Ok(lines.lines().filter_map(Crate::parse).collect())
+    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
 /// Returns a document in the format CycloneDX 1.5. It has no time and no serial number, which would differ between builds.
-pub(super) fn bill(version: &str, crates: &BTreeSet<Crate>, novnc: &str) -> String {
+pub(crate) fn bill(version: &str, crates: &BTreeSet<Crate>, novnc: &str) -> String {
     let components = crates.iter().map(
         |Crate {
              name,
@@ -100,27 +105,84 @@ pub(super) fn bill(version: &str, crates: &BTreeSet<Crate>, novnc: &str) -> Stri
     format!("{bill:#}\n")
 }
 
-/// Returns the licence files of the crates, whose sources `cargo vendor` has written to a folder.
-pub(super) fn licences(vendor: &Path, crates: &BTreeSet<Crate>) -> Result<String> {
-    let mut text = String::new();
+/// Returns the notices that must accompany each copy of the programs for these processors.
+pub(crate) fn licences(cpus: &[&str]) -> Result<String> {
+    let sources = sources(cpus)?;
+    let mut text = STANDARD_LIBRARY.to_owned();
     for Crate {
         name,
         version,
         licence,
-    } in crates
+    } in shipped_crates(cpus)?
     {
         text += &format!("==== {name} {version}: {licence} ====\n\n");
-        let folder = vendor.join(format!("{name}-{version}"));
+        let source = sources.get(&format!("{name} {version}"));
+        let Source { folder, authors } =
+            source.with_context(|| format!("cargo has no sources of {name}"))?;
         let cannot_read = || format!("can't read the files in {}", folder.display());
-        let entries = fs::read_dir(&folder).with_context(cannot_read)?;
+        let entries = fs::read_dir(folder).with_context(cannot_read)?;
         let files = entries.map(|entry| entry.map(|entry| entry.path()));
-        let files: BTreeSet<_> = files.collect::<Result<_, _>>().with_context(cannot_read)?;
-        for file in files.iter().filter(|file| is_licence(file)) {
+        let mut files: BTreeSet<_> = files.collect::<Result<_, _>>().with_context(cannot_read)?;
+        files.retain(|file| is_licence(file));
+        if files.is_empty() {
+            text += &format!("The crate has no licence file. Its authors: {authors}\n\n");
+        }
+        for file in files {
             text += &String::from_utf8_lossy(&fs::read(file).with_context(cannot_read)?);
             text += "\n";
         }
     }
     Ok(text)
+}
+
+const STANDARD_LIBRARY: &str = "==== the standard library of Rust: MIT OR Apache-2.0 ====\n\n\
+    Copyright (c) The Rust Project Contributors. The texts of both licences follow below.\n\n";
+
+/// What cargo has downloaded of a crate.
+struct Source {
+    folder: PathBuf,
+    authors: String,
+}
+
+/// Returns the sources of all dependencies, by `NAME VERSION`.
+fn sources(cpus: &[&str]) -> Result<BTreeMap<String, Source>> {
+    let mut metadata = cargo(&["metadata", "--locked", "--format-version=1"]);
+    metadata.args(
+        cpus.iter()
+            .map(|cpu| format!("--filter-platform={cpu}-unknown-linux-gnu")),
+    );
+    let metadata: Value = serde_json::from_str(&output(metadata)?)
+        .context("can't parse the output of cargo metadata")?;
+    let source = |package: &Value| {
+        let authors = package["authors"]
+            .as_array()?
+            .iter()
+            .filter_map(Value::as_str);
+        let authors = Vec::from_iter(authors).join(", ");
+        let source = Source {
+            folder: Path::new(package["manifest_path"].as_str()?)
+                .parent()?
+                .to_owned(),
+            authors: if authors.is_empty() {
+                format!(
+                    "see {}",
+                    package["repository"].as_str().unwrap_or("crates.io")
+                )
+            } else {
+                authors
+            },
+        };
+        Some((
+            format!(
+                "{} {}",
+                package["name"].as_str()?,
+                package["version"].as_str()?
+            ),
+            source,
+        ))
+    };
+    let packages = metadata["packages"].as_array().into_iter().flatten();
+    Ok(packages.filter_map(source).collect())
 }
 
 fn is_licence(file: &Path) -> bool {
@@ -139,7 +201,22 @@ fn is_licence(file: &Path) -> bool {
 mod tests {
     use serde_json::Value;
 
-    use super::{bill, shipped_crates};
+    use super::{bill, licences, shipped_crates};
+
+    #[test]
+    fn each_crate_has_its_notice() {
+        let text = licences(&["x86_64"]).unwrap();
+        let sections = Vec::from_iter(text.split("\n==== ").skip(1));
+        assert_eq!(sections.len(), shipped_crates(&["x86_64"]).unwrap().len());
+        for section in &sections {
+            let (name, notice) = section.split_once('\n').unwrap();
+            assert!(!notice.trim().is_empty(), "{name}");
+        }
+        let tokio = sections
+            .iter()
+            .find(|section| section.starts_with("tokio 1"));
+        assert!(tokio.unwrap().contains("Tokio Contributors"));
+    }
 
     #[test]
     fn bill_names_the_crates_of_the_programs_and_no_others() {
