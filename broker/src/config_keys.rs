@@ -181,7 +181,7 @@ const STATUS: &[KeyDoc] = &[
 
 #[rustfmt::skip]
 const OPERATORS: &[KeyDoc] = &[
-    key("group", "group", "", "Group whose members may view the farm and its usage on the operator page and, if passwords are verified with PAM, drain servers, send messages, and suspend and end sessions; see also operators in x2gobroker-agentd.toml(5). The operator page is disabled unless this key is set."),
+    key("group", "group", "", "Group whose members may view the farm on the operator page and, if passwords are verified with PAM, see its usage, drain servers, send messages, and suspend and end sessions; see also operators in x2gobroker-agentd.toml(5). The operator page is disabled unless this key is set."),
     key("help-desk-group", "group", "", "Group whose members may view the farm on the operator page, check logins, send messages, and suspend sessions except those of KDrive. They do not see the usage report. See also help_desk in x2gobroker-agentd.toml(5)."),
     key("bind", "[address:]port", "127.0.0.1:7469", "Address of the operator page. The page is served over HTTPS with the broker's HTTPS certificate, except on loopback addresses."),
 ];
