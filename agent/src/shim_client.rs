@@ -227,7 +227,7 @@ impl ShimClient {
         session: &SessionId,
     ) -> Result<Vec<String>, ShimError> {
         let operands = [user.as_str(), "listlocales", session.as_str()];
-        let answer = self.run(&self.listings, Kind::Probe, &operands).await?;
+        let answer = self.run(&self.messages, Kind::Probe, &operands).await?;
         let answer = String::from_utf8_lossy(&answer);
         let names = answer.lines().skip(1).take(MAX_LOCALES);
         Ok(names

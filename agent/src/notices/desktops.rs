@@ -205,8 +205,17 @@ impl Desktops {
     /// Returns whether the session has confirmed that it shows the text.
     async fn show(self, showing: Showing, notices: Vec<Notice>) -> bool {
         let Showing { user, session, .. } = &showing;
-        let text = self.translate(&showing).await;
-        let shown = timeout(SHOW_TIMEOUT, self.shim.show_message(user, session, &text)).await;
+        let attempts = async {
+            let mut shown = Ok(());
+            for text in self.wordings(&showing).await {
+                shown = self.shim.show_message(user, session, &text).await;
+                if shown.is_ok() {
+                    break;
+                }
+            }
+            shown
+        };
+        let shown = timeout(LOCALE_TIMEOUT + SHOW_TIMEOUT, attempts).await;
         if let Err(error) = shown.unwrap_or(Err(ShimError::TimedOut)) {
             let error = runtime::chain_text(&error);
             tracing::warn!(%user, %session, error, "a message was not shown");
@@ -249,24 +258,26 @@ impl Desktops {
     /// Returns whether it has succeeded.
     async fn close(self, showing: Showing) -> bool {
         let Showing { user, session, .. } = &showing;
-        let text = self.translate(&showing).await;
-        let closed = self.shim.close_message(user, session, &text).await;
-        if let Err(error) = &closed {
-            let error = runtime::chain_text(error);
-            tracing::warn!(%user, %session, error, "a withdrawn warning was not closed");
+        for text in self.wordings(&showing).await {
+            if let Err(error) = self.shim.close_message(user, session, &text).await {
+                let error = runtime::chain_text(&error);
+                tracing::warn!(%user, %session, error, "a withdrawn warning was not closed");
+                return false;
+            }
         }
-        closed.is_ok()
+        true
     }
 
-    /// Returns the text in the language of its session. English is better than no notice, so any fault leads to that.
-    async fn translate(
+    /// Returns the text in the language of its session, if possible, and then in English. A server can lack the means
+    /// to show another script, and an open warning can have either wording.
+    async fn wordings(
         &self,
         Showing {
             user,
             session,
             text,
         }: &Showing,
-    ) -> String {
+    ) -> Vec<String> {
         let translating = async {
             let known = Arc::clone(locked(&self.locales).entry(session.clone()).or_default());
             let locales = known.get_or_try_init(|| self.shim.locales(user, session));
@@ -278,10 +289,12 @@ impl Desktops {
                 .or(all.find("en"))?;
             Some(catalogue.render(text)).filter(|it| Message::parse(it.as_bytes()).is_ok())
         };
+        let english = text.to_string();
         if text.is_verbatim() {
-            return text.to_string();
+            return vec![english];
         }
-        translating.await.unwrap_or_else(|| text.to_string())
+        let translated = translating.await.filter(|it| *it != english);
+        translated.into_iter().chain([english]).collect()
     }
 
     fn showing(&self, notice: &Notice, session: &SessionId) -> Showing {

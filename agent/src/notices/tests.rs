@@ -213,6 +213,38 @@ async fn only_a_session_without_an_ordered_or_normal_end_has_crashed() {
 }
 
 #[tokio::test]
+async fn translation_that_cannot_be_shown_gives_way_to_english_and_both_are_closed() {
+    let script = r#"[ "$2" != listlocales ] || exec printf 'OK\nde_DE.UTF-8\n'
+        echo "$2 ${4%% *}" >>"${0%/*}/ran"
+        [ "$2 ${4%% *}" != "showmessage Diese" ] && echo OK"#;
+    let server = Server::start(Clock::system(), script).await;
+    let inventory = &server.inventory;
+    let id = server.session("alice", "R");
+    inventory.refresh().await;
+    let warning = Notice::new(
+        &inventory.snapshot().sessions[&id],
+        Kind::WillSuspend,
+        Cause::Idle,
+        600,
+    );
+    let desktops = Desktops::new(
+        node(),
+        inventory.clone(),
+        server.shim.clone(),
+        Clock::system(),
+    );
+    let mut tasks = JoinSet::new();
+    tasks.spawn(desktops.run(server.stop.clone()));
+    inventory.set_warnings(&[Cause::Idle], vec![warning], Duration::ZERO);
+    let shown = ["showmessage Diese", "showmessage This"];
+    server.wait_until_ran(&shown).await;
+    server.assert_ran(&shown).await;
+    inventory.set_warnings(&[Cause::Idle], vec![], Duration::ZERO);
+    let closed = ["closemessage Diese", "closemessage This"];
+    server.wait_until_ran(&[closed, shown].concat()).await;
+}
+
+#[tokio::test]
 async fn warning_closes_with_its_cause_also_after_a_restart() {
     let server = Server::start(Clock::system(), r#"echo "$2" >>"${0%/*}/ran"; echo OK"#).await;
     let inventory = &server.inventory;
