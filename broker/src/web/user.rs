@@ -33,7 +33,7 @@ use proto::Text;
 
 use crate::config::FrontendConfig;
 use crate::frontend::https::{ClientAddress, failure};
-use crate::web::common::{Language, STYLE, login_scripts, protect};
+use crate::web::common::{Language, STYLE, is_from_other_site, login_scripts, protect};
 pub use login::credentials_in;
 use state::PageState;
 pub use state::UserPage;
@@ -105,7 +105,11 @@ async fn add_language(State(page): PageState, mut request: Request, next: Next) 
 }
 
 /// The query is `TAG`, or `TAG&QUERY` with the query of a desktop.
-async fn choose_language(Extension(language): Extension<Language>, uri: Uri) -> Response {
+async fn choose_language(
+    Extension(language): Extension<Language>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
     let query = uri.query().unwrap_or_default();
     let (tag, next) = match query.split_once('&') {
         Some((tag, desktop)) => (tag, format!("desktop?{desktop}")),
@@ -113,6 +117,7 @@ async fn choose_language(Extension(language): Extension<Language>, uri: Uri) -> 
     };
     let cookie = language
         .cookie_for(tag)
+        .filter(|_| !is_from_other_site(&headers))
         .map(|it| [(header::SET_COOKIE, it)]);
     (cookie, Redirect::to(&next)).into_response()
 }

@@ -13,6 +13,8 @@ const PAINT_INTERVAL = 250;
 
 const list = element("transfers", HTMLElement);
 
+/** @typedef {[label: string, run: () => void]} Action */
+
 export class JobRow {
   #cancelling = new AbortController();
   signal = this.#cancelling.signal;
@@ -33,7 +35,7 @@ export class JobRow {
 
   /** @param {string} text */
   showWaiting(text) {
-    this.#show(text, this.#cancelAction());
+    this.#show(text, [this.#cancelAction()]);
   }
 
   /** @param {number} nDone @param {number} size */
@@ -51,23 +53,20 @@ export class JobRow {
   /** @param {string} question @param {boolean} hasMore @returns {Promise<import("./jobs.js").Decision>} */
   askToReplace(question, hasMore) {
     return new Promise((resolve) => {
-      this.#show(question, {
-        [tr("Replace")]: () => resolve({ replaces: true, isForAll: false }),
-        [tr("Keep it")]: () => resolve({ replaces: false, isForAll: false }),
-        ...(hasMore && {
-          [tr("Replace all")]: () => resolve({ replaces: true, isForAll: true }),
-          [tr("Keep all")]: () => resolve({ replaces: false, isForAll: true }),
-        }),
-        ...(this.#job.hasSeveral && this.#cancelAction()),
-      });
+      /** @param {string} label @param {boolean} replaces @param {boolean} isForAll @returns {Action} */
+      const answer = (label, replaces, isForAll) => [label, () => resolve({ replaces, isForAll })];
+      const actions = [answer(tr("Replace"), true, false), answer(tr("Keep it"), false, false)];
+      if (hasMore) actions.push(answer(tr("Replace all"), true, true), answer(tr("Keep all"), false, true));
+      if (this.#job.hasSeveral) actions.push(this.#cancelAction());
+      this.#show(question, actions);
       this.#row.scrollIntoView({ block: "nearest" });
     });
   }
 
   /** A warning stays until the user closes it. @param {import("./jobs.js").JobResult} result */
   finish({ text, warning }) {
-    if (warning) return this.#showProblem(`${text} ${warning}`, {});
-    this.#show(text, { [tr("Close")]: () => this.#remove() });
+    if (warning) return this.#showProblem(`${text} ${warning}`, []);
+    this.#show(text, [[tr("Close"), () => this.#remove()]]);
     // At the end of the list, its removal moves no button of another job away from the pointer.
     this.#remove();
     this.#row.classList.add("done");
@@ -81,11 +80,12 @@ export class JobRow {
       this.#remove();
       again();
     };
-    this.#showProblem(text, { [tr("Try again")]: retry });
+    this.#showProblem(text, [[tr("Try again"), retry]]);
   }
 
+  /** @returns {Action} */
   #cancelAction() {
-    return { [this.#job.hasSeveral ? tr("Cancel all") : tr("Cancel")]: () => this.#cancelling.abort() };
+    return [this.#job.hasSeveral ? tr("Cancel all") : tr("Cancel"), () => this.#cancelling.abort()];
   }
 
   #remove() {
@@ -93,18 +93,18 @@ export class JobRow {
     this.#row.remove();
   }
 
-  /** @param {string} text @param {Record<string, () => void>} actions */
+  /** @param {string} text @param {Action[]} actions */
   #showProblem(text, actions) {
     this.#state.className = "problem";
-    this.#show(text, { ...actions, [tr("Close")]: () => this.#remove() });
+    this.#show(text, [...actions, [tr("Close"), () => this.#remove()]]);
   }
 
-  /** @param {string} text @param {Record<string, () => void>} actions by their labels */
+  /** @param {string} text @param {Action[]} actions */
   #show(text, actions) {
     Object.assign(this.#state, { ariaLive: "polite", textContent: text });
     this.#bar.hidden = true;
     this.#paintedAt = -Infinity;
-    const buttons = Object.entries(actions).map(([textContent, run]) => {
+    const buttons = actions.map(([textContent, run]) => {
       const button = create("button", { textContent });
       button.onclick = ({ detail: nClicks }) => {
         run();

@@ -80,9 +80,21 @@ impl Catalogue {
     pub(crate) fn extend(&mut self, file: &[u8]) -> Vec<Mistake> {
         let mut file = po::parse(file);
         if let Some(plural) = file.plural.filter(|plural| *plural != self.plural) {
-            // Their forms are for the other rule.
-            self.entries
-                .retain(|id, _| TEMPLATE.get(id).is_some_and(Option::is_none));
+            // Each form of the new rule gets the text that a count of that form had.
+            let old_forms = Vec::from_iter((0..plural.n_forms()).map(|form| {
+                let count = (1..200).find(|count| plural.form_for(*count) == form);
+                self.plural.form_for(count.unwrap_or(200))
+            }));
+            for (id, forms) in &mut self.entries {
+                if TEMPLATE.get(id).is_some_and(Option::is_some) {
+                    *forms = Vec::from_iter(
+                        old_forms
+                            .iter()
+                            .filter_map(|form| forms.get(*form))
+                            .cloned(),
+                    );
+                }
+            }
             self.plural = plural;
         }
         for entry in file.entries.into_iter().filter(Entry::is_translated) {

@@ -164,7 +164,14 @@ impl SiteLanguages {
         let files = files_in(&self.directory).unwrap_or_default().into_iter();
         let files = Vec::from_iter(files.map(|path| (path.clone(), file_state(&path))));
         let has_changed = locked(&self.loaded).files != files;
-        let languages = has_changed.then(|| Languages::load(&self.directory).0);
+        let languages = has_changed.then(|| {
+            let (languages, problems) = Languages::load(&self.directory);
+            // check-config runs as root, and so misses a file that this account can't read.
+            if let Some(first) = problems.first() {
+                tracing::warn!(n_problems = problems.len(), %first, "parts of the site's catalogues are ignored");
+            }
+            languages
+        });
         let mut loaded = locked(&self.loaded);
         if let Some(languages) = languages {
             (loaded.languages, loaded.files) = (Arc::new(languages), files);

@@ -310,3 +310,26 @@ fn file_that_is_not_named_after_a_language_is_reported() {
         ["Deutsch", "English", "Español", "Français", "pt-br"]
     );
 }
+
+#[test]
+fn shipped_plurals_stay_if_a_site_has_another_rule() {
+    let folder = tempfile::tempdir().unwrap();
+    let rule = "nplurals=3; plural=n==1 ? 0 : n!=0 && n%1000000==0 ? 1 : 2;";
+    fs::write(
+        folder.path().join("es.po"),
+        format!("msgid \"\"\nmsgstr \"Plural-Forms: {rule}\""),
+    )
+    .unwrap();
+    let (languages, problems) = Languages::load(folder.path());
+    assert!(problems.is_empty(), "{problems:?}");
+    let days = |count| {
+        languages
+            .find("es")
+            .unwrap()
+            .lookup("{count} day", Some(count))
+    };
+    assert_eq!(
+        [1, 3].map(days),
+        [Some("{count} día"), Some("{count} días")]
+    );
+}
