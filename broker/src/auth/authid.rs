@@ -90,6 +90,12 @@ pub fn next(last: &Facts, client: IpAddr, now: u64, timeout: Duration) -> Facts 
 }
 
 impl Draft {
+    /// Marks a login by single sign-on, also if the authservice has no certificate and gives no proof.
+    pub(super) fn after_sign_on(mut self) -> Self {
+        self.proof.login.is_sign_on = true;
+        self
+    }
+
     /// Creates an AUTHID for the broker `site`, which is empty for the main broker.
     pub fn new(facts: Facts, site: &str, mechanism: &Mechanism) -> Result<Self, MakeError> {
         let secret = runtime::random_bytes::<12>()?;

@@ -114,7 +114,7 @@ impl Authenticator {
         authids.accounts.accept(&user, client);
         // The ID of a login depends on its user, whom the first draft could not name.
         let authid = authids
-            .renewed(&draft_for(Some(&user))?, answer.proof)
+            .renewed(&draft_for(Some(&user))?.after_sign_on(), answer.proof)
             .await;
         Ok(Credentials {
             user: found.name,
