@@ -1,5 +1,6 @@
 //! `x2gobrokerctl events` and `explain`.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -95,6 +96,7 @@ pub(crate) async fn explain(
     found
         .events
         .drain(..found.events.len().saturating_sub(MAX_EXPLAINED));
+    keep_last_of_each_client(&mut found.attempts);
     let explanation =
         json!({"sessions": sessions, "logins": found.events, "attempts": found.attempts});
     render(json, &explanation, |_| {
@@ -159,6 +161,23 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 /// Events have their time in milliseconds.
 const MILLIS: u64 = 1000;
 
+/// Keeps the last few logins and refusals from each address, so that a flood hides no others.
+fn keep_last_of_each_client(attempts: &mut Vec<ReplicaEvent>) {
+    let mut counts = HashMap::<_, usize>::new();
+    attempts.reverse();
+    attempts.retain(|ReplicaEvent { event, .. }| {
+        let count = counts
+            .entry((event.client.clone(), event.is_refusal))
+            .or_default();
+        *count += 1;
+        *count <= MAX_ATTEMPTS_OF_CLIENT
+    });
+    attempts.truncate(MAX_ATTEMPTS);
+    attempts.reverse();
+}
+
+const MAX_ATTEMPTS_OF_CLIENT: usize = 5;
+const MAX_ATTEMPTS: usize = 30;
 /// Logins that `explain` shows.
 const MAX_EXPLAINED: usize = 5;
 

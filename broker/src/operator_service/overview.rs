@@ -165,7 +165,9 @@ impl Overview {
         if account.is_some() {
             self.feed.history().resolve_names().await;
         }
-        let attempts = self.audit.attempts_of(&wanted.user, account.as_deref());
+        let attempts = self
+            .audit
+            .attempts_of(&wanted.user, account.as_deref(), wanted.limit);
         wanted.user = account.unwrap_or(wanted.user);
         EventsResponse {
             events: self.feed.history().find(&wanted),

@@ -67,10 +67,10 @@ impl Audit {
     }
 
     /// Returns the last logins and refusals of a user.
-    pub(crate) fn attempts_of(&self, user: &str, account: Option<&str>) -> Vec<Event> {
+    pub(crate) fn attempts_of(&self, user: &str, account: Option<&str>, limit: u32) -> Vec<Event> {
         self.0
             .as_ref()
-            .map(|queue| locked(&queue.attempts).of_user(user, account))
+            .map(|queue| locked(&queue.attempts).of_user(user, account, limit))
             .unwrap_or_default()
     }
 

@@ -159,11 +159,13 @@ impl<T: Item> Recent<T> {
         });
     }
 
-    /// Frees a tenth, so that this is rare. The oldest entries go first, but those of noisy sources before all others.
+    /// Frees a tenth, so that this is rare. The oldest entries go first, but those of noisy sources and then those of
+    /// names without an account before all others.
     fn make_room(&mut self) {
-        let share = self.max_size / MAX_SOURCES;
         let mut excess = self.size.saturating_sub(self.max_size / 10 * 9);
-        for kind in 0..3 {
+        let share = self.max_size / MAX_SOURCES;
+        // One site gets half of a subject's share, so that it can't make the subject noisy.
+        for (kind, share) in [share / 2, share, share].into_iter().enumerate() {
             let source = |entry: &Entry<T>| entry.sources.get(kind).copied().flatten();
             let mut sizes = HashMap::<u64, usize>::new();
             for entry in self.entries.iter().filter(|_| excess > 0) {
@@ -183,6 +185,12 @@ impl<T: Item> Recent<T> {
                 false
             });
         }
+        // Without passwords, anybody can invent names.
+        self.retain(|entry| {
+            let goes = excess > 0 && matches!(entry.account, Account::Missing);
+            excess = excess.saturating_sub(if goes { entry.size() } else { 0 });
+            !goes
+        });
         while excess > 0
             && let Some(oldest) = self.entries.pop_front()
         {

@@ -166,7 +166,10 @@ async fn farm(
 ) -> Response {
     let query = query.unwrap_or_default();
     let field = |name| form::field(query.as_bytes(), name).trim().to_owned();
-    let (events, problems) = tokio::join!(page.events(EventsRequest::default()), page.problems());
+    let (events, problems) = tokio::join!(
+        page.events(EventsRequest::default(), &query),
+        page.problems()
+    );
     let farm = &page.sources.farm;
     render(&FarmPage {
         frame: page.frame(&operator),
@@ -194,15 +197,17 @@ async fn server(
     State(page): PageState,
     Extension(operator): Extension<Operator>,
     Path(node): Path<String>,
+    RawQuery(query): RawQuery,
 ) -> Response {
     let Some(server) = page.server(&node) else {
         return page.unknown_server(&operator, &node);
     };
+    let query = query.unwrap_or_default();
     let wanted = EventsRequest {
         node: node.clone(),
         ..EventsRequest::default()
     };
-    let (events, mut problems) = tokio::join!(page.events(wanted), page.problems());
+    let (events, mut problems) = tokio::join!(page.events(wanted, &query), page.problems());
     problems.retain(|problem| problem.host == node);
     let sessions = page
         .sessions_with_load(&SessionsRequest {
@@ -232,10 +237,13 @@ async fn user(
         return page.problem(&operator, StatusCode::BAD_REQUEST, problem);
     }
     let events = page
-        .events(EventsRequest {
-            user: name.clone(),
-            ..EventsRequest::default()
-        })
+        .events(
+            EventsRequest {
+                user: name.clone(),
+                ..EventsRequest::default()
+            },
+            &query,
+        )
         .await;
     let sessions = page
         .sessions_with_load(&SessionsRequest {

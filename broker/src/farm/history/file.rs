@@ -3,12 +3,13 @@
 //! New entries are appended. Now and then the file is written anew, without the entries that have left the memory.
 
 use std::collections::HashSet;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use runtime::files::{self, FileError, PRIVATE, cannot, write_file};
+use runtime::files::{self, FileError, PRIVATE, cannot};
 use runtime::{chain_text, locked, milliseconds};
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
@@ -42,6 +43,7 @@ impl HistoryFile {
     /// Adds the stored entries to the history. Returns None, and deletes the file, if the history is not to be stored.
     pub(super) fn open(history: History, state_directory: &Path) -> Option<Self> {
         let path = state_directory.join("history");
+        let _usually_missing = fs::remove_file(path.with_extension(UNFINISHED));
         if history.max_age.is_zero() {
             match fs::remove_file(&path) {
                 Ok(()) => info!("the stored history was deleted, because keep-history is 0"),
@@ -160,7 +162,21 @@ impl HistoryFile {
             attempts.logins.retain(|entry| entry.time >= oldest);
             attempts.refusals.retain(|entry| entry.time >= oldest);
         });
-        write_file(&self.path, self.text(Scope::All), PRIVATE)?;
+        // The name is fixed, so that a crash leaves no personal data that nothing would delete.
+        let new = self.path.with_extension(UNFINISHED);
+        let write = || {
+            let mut file = OpenOptions::new()
+                .write(true)
+                .create_new(true)
+                .mode(PRIVATE)
+                .open(&new)?;
+            file.write_all(&self.text(Scope::All))?;
+            file.sync_all()?;
+            fs::rename(&new, &self.path)?;
+            File::open(files::directory_of(&new))?.sync_all()
+        };
+        let written = write().inspect_err(|_| drop(fs::remove_file(&new)));
+        written.map_err(cannot("write", &self.path))?;
         Ok(State::Written {
             at: now,
             n_appended: 0,
@@ -205,6 +221,8 @@ const MAX_APPENDED: usize = 8 << 20;
 const REWRITE_PERIOD: Duration = Duration::from_secs(3600);
 /// Each try takes what is left of a full disk, for a moment.
 const RETRY_PAUSE: Duration = Duration::from_secs(300);
+/// The extension of the file while it is written anew.
+const UNFINISHED: &str = "new";
 
 #[cfg(test)]
 mod tests;

@@ -90,7 +90,12 @@ impl Attempts {
     }
 
     /// Returns the last ones of each kind. A name that has neither an account nor a login has none: it is often a password.
-    pub(super) fn of_user(&self, user: &str, account: Option<&str>) -> Vec<Event> {
+    pub(super) fn of_user(&self, user: &str, account: Option<&str>, limit: u32) -> Vec<Event> {
+        let limit = match limit {
+            // Not set.
+            0 => MAX_SHOWN,
+            limit => MAX_SHOWN.min(limit as usize),
+        };
         let names = [user, account.unwrap_or(user)].map(normal_form);
         let is_wanted = |entry: &&Entry<Attempt>| {
             (account.is_some() && entry.account() == account)
@@ -109,8 +114,9 @@ impl Attempts {
         let found = [&self.logins, &self.refusals].map(|list| {
             let ranked = ranked_by_site(list.iter().rev().filter(is_wanted));
             ranked
-                .filter(|(rank, _)| *rank <= MAX_SHOWN_OF_SITE)
-                .take(MAX_SHOWN)
+                // A flood from one site leaves room for the others.
+                .filter(|(rank, _)| *rank <= limit.div_ceil(4))
+                .take(limit)
         });
         found
             .into_iter()
@@ -159,8 +165,7 @@ impl Attempt {
 /// About 18,000 logins, and 10,000 refusals.
 const MAX_LOGIN_BYTES: usize = 4 << 20;
 const MAX_REFUSAL_BYTES: usize = 3 << 20;
-const MAX_SHOWN_OF_SITE: usize = 5;
-const MAX_SHOWN: usize = 15;
+const MAX_SHOWN: usize = 1000;
 const MAX_COMPARED: usize = 100;
 const REPETITION_MS: u64 = 60_000;
 
@@ -193,10 +198,14 @@ mod tests {
         for user in guessed.chain(["ann"; 3].map(str::to_owned)) {
             all.add(refusal(&user, "::1"), 0);
         }
-        let texts = Vec::from_iter(all.of_user("ann", None).into_iter().map(|event| event.text));
+        let texts = Vec::from_iter(
+            all.of_user("ann", None, 20)
+                .into_iter()
+                .map(|event| event.text),
+        );
         assert_eq!(texts, ["logged in from ::1", "was refused from ::1: wrong"]);
         assert_eq!(
-            [None, Some("u9")].map(|account| all.of_user("u9", account).len()),
+            [None, Some("u9")].map(|account| all.of_user("u9", account, 20).len()),
             [0, 1]
         );
         assert!(all.refusals.iter().len() < FLOOD / 2);
@@ -220,7 +229,35 @@ mod tests {
         let typed = all.refusals.unresolved(2).pop().unwrap();
         all.refusals
             .resolve(&[(typed, Some("anna".to_owned()))].into());
-        let last = all.of_user("CORP\\anna", Some("anna")).pop().unwrap();
+        let last = all.of_user("CORP\\anna", Some("anna"), 20).pop().unwrap();
         assert_eq!([last.user, last.client], ["a.meier@corp", "192.0.2.1"]);
+    }
+
+    #[test]
+    fn earlier_refusals_are_found_with_a_larger_limit() {
+        let mut all = Attempts::default();
+        for number in 0..30 {
+            all.add(refusal("ann", "::1"), number * REPETITION_MS);
+        }
+        let found = [20, 1000, 0].map(|limit| all.of_user("ann", Some("ann"), limit).len());
+        assert_eq!(found, [5, 30, 30]);
+    }
+
+    #[test]
+    fn flood_with_one_name_among_many_leaves_the_refusals_of_that_user() {
+        let mut all = Attempts::default();
+        for number in 0..3 {
+            all.add(refusal("anna", "192.0.2.1"), number * REPETITION_MS);
+        }
+        for number in 3..FLOOD as u64 {
+            let other = format!("u{number}");
+            let user = if number % 10 == 0 { "anna" } else { &other };
+            all.add(refusal(user, "192.0.2.66"), number * REPETITION_MS);
+        }
+        let found = all.of_user("anna", Some("anna"), 20);
+        assert_eq!(
+            found.iter().filter(|it| it.client == "192.0.2.1").count(),
+            3
+        );
     }
 }

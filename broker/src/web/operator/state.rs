@@ -12,6 +12,7 @@ use super::pages::{Frame, ProblemPage};
 use super::sessions::{Operator, Sessions};
 use crate::access::groups::GroupsHandle;
 use crate::config::OperatorsConfig;
+use crate::frontend::form;
 use crate::operator_service::events::Events;
 use crate::operator_service::text::without_consequences;
 use crate::operator_service::{LoginChecker, Overview};
@@ -76,10 +77,13 @@ impl Page {
             .find(|session| session.node == node && session.id == id && !session.server_down)
     }
 
-    /// Returns the last events that fulfil the conditions, from all replicas.
-    pub(super) async fn events(&self, wanted: EventsRequest) -> Events {
+    /// Returns the last events that fulfil the conditions, from all replicas. The page's query can ask for more.
+    pub(super) async fn events(&self, wanted: EventsRequest, query: &str) -> Events {
         let wanted = EventsRequest {
-            limit: MAX_EVENTS,
+            limit: match &*form::field(query.as_bytes(), "events") {
+                "all" => MAX_EVENTS,
+                _ => USUAL_EVENTS,
+            },
             ..wanted
         };
         self.sources.farm.events(&wanted).await
@@ -139,5 +143,6 @@ impl Page {
     }
 }
 
-/// Events on a page. `x2gobrokerctl events` has all.
-const MAX_EVENTS: u32 = 20;
+/// Events on a page, at first and after a click on "Earlier".
+const USUAL_EVENTS: u32 = 20;
+const MAX_EVENTS: u32 = 1000;

@@ -66,7 +66,7 @@ fn friday(folder: &Path) -> History {
 fn shown(history: &History) -> Vec<proto::operator::Event> {
     let mut events = history.find(&EventsRequest::default());
     events.retain(|event| event.user != "s3cret");
-    events.extend(history.audit.attempts_of("ann", Some("ann")));
+    events.extend(history.audit.attempts_of("ann", Some("ann"), 20));
     events
 }
 
@@ -175,7 +175,7 @@ fn flood_stays_within_the_bound_and_displaces_nobody_else() {
     };
     let found = [
         next.find(&of_ann),
-        next.audit.attempts_of("ann", Some("ann")),
+        next.audit.attempts_of("ann", Some("ann"), 20),
     ]
     .concat();
     assert_eq!(found, expected[1..]);
