@@ -16,8 +16,10 @@ async function update() {
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     for (const part of parts) {
       const next = page.getElementById(part.id);
-      if (part.querySelector("details[open]")) continue;
-      if (next && next.innerHTML !== part.innerHTML) replace(part, next);
+      if (!next) continue;
+      const open = new Set([...part.querySelectorAll("details[open]")].map(nameOf));
+      for (const details of next.querySelectorAll("details")) details.open ||= open.has(nameOf(details));
+      if (next.innerHTML !== part.innerHTML) replace(part, next);
     }
   } catch {
     text = "No answer from the broker; this page may be outdated.";
@@ -25,10 +27,18 @@ async function update() {
   if (connection.textContent !== text) connection.textContent = text;
 }
 
-// Keeps the focus of the keyboard on the same link.
+// The text of its line. Numbers are left out, since they change while a problem lasts.
+function nameOf(details) {
+  return details.parentElement.textContent.replace(/\d+(?=[ .])/g, "");
+}
+
+// Keeps the focus of the keyboard on the same link or summary.
 function replace(part, next) {
   const focused = part.contains(document.activeElement) && document.activeElement.getAttribute("href");
+  const details = part.contains(document.activeElement) && document.activeElement.closest("details");
+  const name = details && nameOf(details);
   part.replaceChildren(...next.childNodes);
+  [...part.querySelectorAll("details")].find((it) => nameOf(it) === name)?.firstElementChild.focus();
   if (focused) part.querySelector(`a[href="${CSS.escape(focused)}"]`)?.focus();
 }
 

@@ -110,7 +110,11 @@ impl<'a> FarmMap<'a> {
         let labels = keys_for_groups(servers);
         let chosen = labels.iter().find(|key| **key == choice.label);
         let label = chosen.or(labels.first()).copied().unwrap_or_default();
-        let words = Vec::from_iter(choice.filter.split_whitespace());
+        let filter = choice
+            .filter
+            .to_lowercase()
+            .replace("not ready", "not-ready");
+        let words = Vec::from_iter(filter.split_whitespace());
         let passes = |server: &&Server| words.iter().all(|word| applies(word, server));
         let mut rows = Vec::from_iter(servers.iter().filter(passes));
         let mut groups = BTreeMap::<_, Vec<_>>::new();
@@ -184,12 +188,11 @@ pub(super) fn load(server: &Server) -> u32 {
 }
 
 fn applies(word: &str, server: &Server) -> bool {
-    let word = word.to_lowercase();
     let labels = server.labels.to_lowercase();
     let mut labels = labels.split(' ');
-    server.node.to_lowercase().contains(&word)
+    server.node.to_lowercase().contains(word)
         || labels.any(|label| label == word || label.split('=').any(|part| part == word))
-        || server.state == word
+        || server.state.replace(' ', "-") == word
         || server.version == word
         || Condition::of(server).id() == word
 }
@@ -210,7 +213,7 @@ fn keys_for_groups(servers: &[Server]) -> Vec<&str> {
         let tenths = (n_servers * 10).div_ceil(servers.len());
         (values.len() > 1, tenths, values.len())
     };
-    keys.sort_by_key(|(_, usage)| std::cmp::Reverse(rank(usage)));
+    keys.sort_by_key(|(_, usage)| Reverse(rank(usage)));
     keys.into_iter()
         .map(|(key, _)| key)
         .take(MAX_KEYS)

@@ -278,6 +278,7 @@ fn large_farm_is_a_picture_with_a_filter() {
         ("rack=r1", 42),
         ("R1 down", 1),
         ("x01", 10),
+        ("Not ready", 1),
         ("near-limit", 8),
         ("failed site=s1", 1),
         ("rack=r", 0),
