@@ -63,6 +63,7 @@ fn measure(n_users: u32) -> anyhow::Result<ExitCode> {
     let config = site
         .replica(BROKER, &[])
         .in_lan()
+        .set("global", "keep-history", "7d")
         .set("global", "autologin-key-type", "ecdsa");
     let (replica, _authservice) = site.start_with_authservice(BROKER, config, Proofs::Signed)?;
     let start = |node: String| Server::start(&site, node, replica.mesh);

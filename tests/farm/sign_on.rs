@@ -75,6 +75,7 @@ fn provider_lets_only_ordinary_users_reach_their_desktops() {
     });
     user.does("click_desktop(50, 50), press('a', 'Return')");
     wait_until_typed(site, "a\n");
+    check_leaving_the_group(site, user);
     operate_farm(&site.lab, &["end-logins", "alice"]);
     user.does(&format!(
         "visit('{PAGE}'), click('Log in with single sign-on'), see('does not work at the moment')"
@@ -266,17 +267,26 @@ fn check_group(site: &LabSite, user: &User<'_>) {
         "is not in the group desktops",
         true,
     );
-    let join = "usermod --append --groups desktops alice";
-    site.script(SECOND, join);
-    sign_on_anew(user, "");
-    user.does("see('Courses')");
-    site.script(SECOND, "gpasswd --delete alice desktops");
+    site.script(SECOND, "usermod --append --groups desktops alice");
+    // The proxy sends only callbacks to the second broker.
+    site.script(
+        BROKER,
+        "groupadd desktops; usermod --append --groups desktops alice",
+    );
+    as_root(site, BROKER, &format!("{setup} --group desktops"));
+}
+
+fn check_leaving_the_group(site: &LabSite, user: &User<'_>) {
+    site.script(BROKER, "gpasswd --delete alice desktops");
     wait_until(|| {
-        user.does(&format!("visit('{PAGE}')"));
-        let refusals = site.logged(SECOND, &["has left the groups of single sign-on"]);
-        Progress::when(!refusals.is_empty(), String::new)
+        let shown = user.does(&format!("visit('{PAGE}'), text()"));
+        Progress::when(!shown.contains("Courses"), || shown)
     });
-    site.script(SECOND, join);
+    assert!(
+        !site
+            .logged(BROKER, &["has left the groups of single sign-on"])
+            .is_empty()
+    );
 }
 
 /// Signs alice on at this page, without a session at the provider. With one, LemonLDAP::NG's pages would depend on its age.

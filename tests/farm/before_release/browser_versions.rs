@@ -4,9 +4,10 @@ use proto::screen::PROGRAM;
 use tests::lab::{HostName, Lab};
 use tests::wait::{Progress, wait_until};
 
+use crate::browser_desktop::files::profiles_with_files;
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{
-    PROFILES, SERVER, only_session, open_office, up_with, wait_until_typed,
+    FRONT_DOOR, SERVER, only_session, open_office, up_with, wait_until_typed,
 };
 use crate::mesh::{operate_farm, program};
 use crate::site::{BROKER, LabSite};
@@ -81,12 +82,14 @@ fn errors_of_a_server_are_shown_by_a_broker_of_the_other_version() {
             "see('was ended on'), click('Start a new desktop'), see('ended right after its start')",
         );
         site.script(SERVER, "rm /home/alice/broken");
-        user.does("click('Try again'), desktop()");
+        user.does(&format!(
+            "visit('{FRONT_DOOR}sessions/desktop?profile=office'), desktop()"
+        ));
     }
 }
 
 fn up_with_both_versions() -> LabSite {
-    up_with(1, PROFILES, |lab| {
+    up_with(1, &profiles_with_files(), |lab| {
         for name in [DAEMON, AGENT, "x2gobroker-screen"] {
             share_released_program(lab, name);
         }

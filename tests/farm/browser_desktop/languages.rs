@@ -4,8 +4,9 @@ use languages::{Catalogue, Languages, SITE_DIRECTORY};
 use tests::lab::{CLIENT_HOST, Lab};
 use tests::wait::{Progress, wait_until};
 
+use super::files::profiles_with_files;
 use super::user::User;
-use super::{FRONT_DOOR, PROFILES, SERVER, in_session, only_session, replace_desk, up_with};
+use super::{FRONT_DOOR, SERVER, in_session, only_session, replace_desk, up_with};
 use crate::mesh::operate_farm;
 use crate::site::{BROKER, CONFIG, LabSite};
 
@@ -13,10 +14,12 @@ use crate::site::{BROKER, CONFIG, LabSite};
 #[ignore = "needs root and X2Go software"]
 fn user_finds_no_english_of_ours() {
     let file = pseudo_catalogue();
-    let site = up_with(1, PROFILES, |lab| {
+    let site = up_with(1, &profiles_with_files(), |lab| {
         lab.exec(BROKER, "root", &["mkdir", "-p", SITE_DIRECTORY])
             .unwrap();
         lab.write(BROKER, "root", &format!("{SITE_DIRECTORY}/qps.po"), &file)
+            .unwrap();
+        lab.exec(BROKER, "root", &["chmod", "-R", "a+rX", SITE_DIRECTORY])
             .unwrap();
     });
     let mut all = Languages::clone(&Languages::shipped());
@@ -39,7 +42,8 @@ fn user_finds_no_english_of_ours() {
         &format!("printf 'msgid \"Log in\"\nmsgstr \"Rein\n' >{SITE_DIRECTORY}/de.po"),
     );
     let check = format!(
-        "X2GOBROKER_CONFIG={CONFIG} {}/x2gobroker check-config 2>&1 || :",
+        "env $(grep -z ^X2GOBROKER_ /proc/$(pgrep -ox x2gobroker-daem)/environ | xargs -0) \
+         X2GOBROKER_CONFIG={CONFIG} {}/x2gobroker check-config 2>&1 || :",
         Lab::TOOLS
     );
     let said = site.script(BROKER, &check);
@@ -54,7 +58,7 @@ fn user_finds_no_english_of_ours() {
 #[test]
 #[ignore = "needs root and X2Go software; all"]
 fn german_pages_fit_a_phone() {
-    let site = up_with(1, PROFILES, |_| {});
+    let site = up_with(1, &profiles_with_files(), |_| {});
     let user = User::with_chromium(&site.lab);
     walk(
         &site,
@@ -83,10 +87,16 @@ fn walk(site: &LabSite, user: &User<'_>, language: &Catalogue, check: &dyn Fn(&s
         language.name()
     ));
     see("Password");
-    user.does(&format!("begin_login('{FRONT_DOOR}', 'alice', 'wrong')"));
+    let log_in = |password: &str| {
+        user.does(&format!("visit('{FRONT_DOOR}')"));
+        // The click waits until the page takes input.
+        click("User");
+        user.does(&format!("type_in('alice\\t{password}')"));
+    };
+    log_in("wrong");
     see(REFUSED);
     check("login");
-    user.does(&format!("begin_login('{FRONT_DOOR}', 'alice', 'pw-alice')"));
+    log_in("pw-alice");
     see("You have no sessions.");
 
     site.script(SERVER, "touch /home/alice/broken");

@@ -77,7 +77,7 @@ fn users_learn_what_is_wrong_with_their_accounts() {
     first.wait_for("picture");
     let session = only_session(&site, "R");
     site.script(SERVER, "cat /dev/zero >/home/alice/film 2>&- || true");
-    let told = open("alice").wait_for("your home folder (/home/alice is full)");
+    let told = open("alice").wait_for("Details: /home/alice is full");
     assert!(
         told.contains(&format!(
             r#""stuck":{{"server":"s1","session":"{session}"}}"#
