@@ -181,7 +181,11 @@ fn sources(cpus: &[&str]) -> Result<BTreeMap<String, Source>> {
             source,
         ))
     };
-    let packages = metadata["packages"].as_array().into_iter().flatten();
+    let packages = metadata
+        .get("packages")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
     Ok(packages.filter_map(source).collect())
 }
 

@@ -115,16 +115,19 @@ fn java_libreoffice_and_the_entries_of_a_menu_work_in_a_browser() {
     ));
     let icon = "[...document.querySelectorAll('#programs img + b')].some((it) => it.innerText == 'Notizen')";
     assert_eq!(user.does(&format!("js(\"return {icon}\")")), "True");
-    user.does("see_focus('Search applications'), type_in('absent'), see('it is not installed')");
+    user.does("see_focus('Anwendungen suchen'), type_in('absent'), see('nicht installiert')");
     user.does("press('ctrl+a'), type_in('memo'), see_window('Notizen'), type_in('typed')");
     wait_for(&host, "cat /tmp/notes", |typed| typed == "[][last]typed");
     let first = "js(\"return document.querySelector('#programs li:not([hidden]) b').innerText\")";
-    user.does(&format!("click('Applications'), press(*'xterm'), wait(lambda: {first} == 'XTerm', 'the exact match')"));
+    user.does(&format!(
+        "click('Anwendungen'), press(*'xterm'), wait(lambda: {first} == 'XTerm', 'the exact match')"
+    ));
     user.picture("search");
     user.does(&format!(
         "press('ctrl+a'), type_in('jedit'), {type_in_jedit}"
     ));
 
+    user.does("browser.driver.execute_cdp_cmd('Emulation.setUserAgentOverride', {'userAgent': '', 'acceptLanguage': 'en'})");
     // The published session stays, so that the page must choose.
     user.does(&format!(
         "visit('{PAGE}'), click('Writer'), wait(lambda: 'Writer' in windows(), 'Writer', 180)"
