@@ -364,7 +364,14 @@ pub(crate) fn install_units(lab: &Lab, host: HostName) {
     let pam = deployed("pam.d", "x2gobroker-xpra");
     lab.write(host, "root", "/usr/lib/pam.d/x2gobroker-xpra", &pam)
         .unwrap();
-    for name in ["daemon", "authservice", "agentd", "loadchecker", "gateway"] {
+    for name in [
+        "daemon",
+        "authservice",
+        "agentd",
+        "loadchecker",
+        "setup",
+        "gateway",
+    ] {
         let program = program(&format!("x2gobroker-{name}"));
         let link = ["ln", "-sf", &program, "/usr/sbin/"];
         lab.exec(host, "root", &link).unwrap();
