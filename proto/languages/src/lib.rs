@@ -131,7 +131,8 @@ pub struct SiteLanguages {
 
 #[derive(Debug)]
 struct Loaded {
-    languages: Arc<Languages>,
+    /// None while the site has added nothing. An agent that shows no notice never parses a catalogue.
+    languages: Option<Arc<Languages>>,
     files: Vec<(PathBuf, Option<FileState>)>,
     /// None while a check runs.
     next_check: Option<Instant>,
@@ -140,7 +141,7 @@ struct Loaded {
 impl SiteLanguages {
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         let loaded = Loaded {
-            languages: Languages::shipped(),
+            languages: None,
             files: Vec::new(),
             next_check: Some(Instant::now()),
         };
@@ -157,7 +158,8 @@ impl SiteLanguages {
             let checking = tokio::task::spawn_blocking(move || this.check());
             let _or_the_old_ones = timeout(CHECK_PERIOD, checking).await;
         }
-        Arc::clone(&locked(&self.loaded).languages)
+        let loaded = locked(&self.loaded).languages.clone();
+        loaded.unwrap_or_else(Languages::shipped)
     }
 
     fn check(&self) {
@@ -174,7 +176,7 @@ impl SiteLanguages {
         });
         let mut loaded = locked(&self.loaded);
         if let Some(languages) = languages {
-            (loaded.languages, loaded.files) = (Arc::new(languages), files);
+            (loaded.languages, loaded.files) = (Some(Arc::new(languages)), files);
         }
         loaded.next_check = Some(Instant::now() + CHECK_PERIOD);
     }
