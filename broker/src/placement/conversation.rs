@@ -156,9 +156,7 @@ impl<'s> Placement<'s> {
         let states = self.candidates.iter().map(|it| it.near.server.state);
         let mut states = states.chain(self.reserve.iter().map(|(near, _)| near.server.state));
         let is_better = |state: &NodeState| {
-            state.shutdown_at.is_none()
-                && is_below_overflow(state, self.profile, self.estimates)
-                && self.score(state).drawback().is_none()
+            state.shutdown_at.is_none() && self.score(state).drawback().is_none()
         };
         if states.clone().all(|state| state.shutdown_at.is_none()) || !states.any(is_better) {
             return;

@@ -22,7 +22,8 @@ fn server_with_a_shutdown_gets_sessions_only_if_no_other_has_room() {
     for (cores_in_use, shutdowns, preferred, expected) in [
         (&[0, 8][..], &[0][..], &[][..], "s1"),
         (&[0, 8], &[0], &[0], "s1"),
-        (&[0, 15], &[0], &[], "s0"),
+        (&[0, 13], &[0], &[], "s1"),
+        (&[0, 16], &[0], &[], "s0"),
         (&[0, 8], &[0, 1], &[], "s0"),
         (&[0, 8], &[0, 1], &[1], "s1"),
         // More servers than are candidates.
