@@ -21,14 +21,7 @@ pub(super) fn add_remarks(
     let mut unseen = Vec::new();
     for (server, _) in view.live_servers_with(user) {
         let is_unseen = |it: &&Notice| {
-            let is_news = match it.cause {
-                Cause::TakeOver => {
-                    with_take_overs && now.saturating_sub(it.time) < TAKE_OVER_SECONDS
-                }
-                Cause::Idle => false,
-                _ => !it.is_shown && !it.is_outcome(),
-            };
-            it.user == *user && is_news && !it.session.is_xpra()
+            it.user == *user && is_news(it, now, with_take_overs) && !it.session.is_xpra()
         };
         unseen.extend(
             server
@@ -49,6 +42,14 @@ pub(super) fn add_remarks(
                 && view.servers_of(profile).position(node).is_some()
         });
         listed.remark = first.map(|(_, notice)| remark(notice, now));
+    }
+}
+
+fn is_news(notice: &Notice, now: u64, with_take_overs: bool) -> bool {
+    match notice.cause {
+        Cause::TakeOver => with_take_overs && now.saturating_sub(notice.time) < TAKE_OVER_SECONDS,
+        Cause::Idle => false,
+        _ => !notice.is_shown && !notice.is_outcome(),
     }
 }
 
@@ -125,5 +126,23 @@ fn remark(notice: &Notice, now: u64) -> String {
 
 /// A login tries so many servers before it settles for one on which a check fails.
 const ENOUGH_SERVERS: usize = 8;
-/// X2Go Client asks for the list as soon as it has lost its session.
-const TAKE_OVER_SECONDS: u64 = 30;
+/// X2Go Client asks for the list when its nxproxy has exited. That is usually at once, but nxproxy waits for 30 s if the
+/// server's last message does not arrive.
+const TAKE_OVER_SECONDS: u64 = 60;
+
+#[cfg(test)]
+mod tests {
+    use proto::notice::{Cause, Kind, Notice};
+
+    use super::is_news;
+    use crate::farm::view::testing::session;
+
+    #[test]
+    fn take_over_is_news_until_a_slow_client_has_noticed_it() {
+        let taken = session("alice", "alice-50");
+        let notice = Notice::new(&taken, Kind::Suspended, Cause::TakeOver, 1000);
+        for (age, expected) in [(0, true), (35, true), (300, false)] {
+            assert_eq!(is_news(&notice, 1000 + age, true), expected, "{age}");
+        }
+    }
+}
