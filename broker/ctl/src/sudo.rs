@@ -5,8 +5,9 @@ use std::ffi::OsString;
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use broker::cli::program::block_on;
+use nix::unistd::Uid;
 use runtime::program;
 
 /// Fails unless the caller could also run this command without `x2gobrokerctl`.
@@ -24,12 +25,17 @@ pub(crate) fn ensure_allowed(program: &str, arguments: &[OsString]) -> Result<()
     // sudo must see the very words that the program gets.
     let words: Option<Vec<&str>> = arguments.iter().map(|word| word.to_str()).collect();
     let words = words.context("under sudo, all arguments must be UTF-8")?;
+    let command = [&[program], &words[..]].concat().join(" ");
+    ensure!(
+        Uid::effective().is_root(),
+        "only root can check the rules of sudo; run \"{command}\" directly"
+    );
     let question = [&["-n", "-l", "-U", &caller, "--", program], &words[..]].concat();
     let answer = block_on(program::run(SUDO, &question, Stdio::null(), TIMEOUT))?;
     answer.map(drop).with_context(|| {
-        let command = [&[program], &words[..]].concat().join(" ");
         format!(
-            "a sudo rule for x2gobrokerctl is not enough; {caller} also needs one for \"{command}\""
+            "a sudo rule for x2gobrokerctl is not enough; {caller} also needs one for \"{command}\". In a root shell, \
+             run that command directly"
         )
     })
 }
