@@ -5,8 +5,6 @@ cd "$(dirname "$0")"
 grep '^x2go' files.txt | while read -r package mode owner group source folder; do
 	name=${source##*/}
 	case $folder in
-	# Elsewhere, /lib is a link, which no package may replace.
-	/lib/*) folder=/usr$folder ;;
 	# Debian's packages copy these to /etc themselves. Existing ones can be an administrator's.
 	/usr/share/x2gobroker-daemon/etc/*)
 		folder=${folder#/usr/share/x2gobroker-daemon}

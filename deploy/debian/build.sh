@@ -11,8 +11,9 @@ fi
 
 source=$folder/x2gobroker
 rm -rf "$source"
-cp --recursive "$deploy" "$source"
-cp "$deploy/../LICENSE" "$source"
+mkdir "$source"
+cp --recursive "$deploy/debian" "$source"
+ln -s "$deploy" "$deploy/../LICENSE" "$source"
 ln -s "$programs" "$source/programs"
 cd "$source"
 sed -i "1s/)/${build:++$build})/" debian/changelog

@@ -7,7 +7,6 @@ grep '^x2go' files.txt | while read -r package mode owner group source folder; d
         case $path in
         # connect-agent links these.
         /usr/lib/x2go/extensions/*) continue ;;
-        /lib/*) path=/usr$path ;;
         /usr/lib/pam.d/*) path=/etc${path#/usr/lib} ;;
         /usr/share/x2gobroker-daemon/etc/*) path=${path#/usr/share/x2gobroker-daemon} ;;
         /usr/share/man/*) path=$path.gz ;;

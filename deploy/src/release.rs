@@ -287,7 +287,7 @@ impl Build {
         Passed::open(&folder, record)
     }
 
-    /// Adds the sources, the bill of materials, and the licences of the dependencies.
+    /// Adds the sources, also as a Debian package, the bill of materials, and the licences of the dependencies.
     fn describe(&self, repository: &Path) -> Result<()> {
         let crates = materials::shipped_crates(&CPUS)?;
         let write = |name: &str, text: String| {
@@ -304,7 +304,21 @@ impl Build {
         run(
             "compression of the sources",
             self.shell().args(["-ec", &compress]),
-        )
+        )?;
+        empty_folder(&repository.join("source"))?;
+        let mut package = self.shell();
+        package.args([
+            "-e",
+            "source/deploy/debian/source.sh",
+            "source.tar",
+            "vendor",
+        ]);
+        package.args([
+            &programs_for(CPUS[0]),
+            &format!("{REPOSITORY}/source"),
+            &self.id,
+        ]);
+        run("source package", &package)
     }
 
     fn sign(&self, signer: &Signer) -> Result<()> {

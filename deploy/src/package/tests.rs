@@ -229,3 +229,18 @@ fn packages_have_the_version_of_the_programs() {
     let version = concat!("x2gobroker (", env!("CARGO_PKG_VERSION"), ") ");
     assert!(text.starts_with(version), "{text}");
 }
+
+#[test]
+fn source_package_asks_for_the_oldest_supported_rust() {
+    let control = fs::read_to_string(deploy().join("debian/control")).unwrap();
+    let cargo = concat!("cargo (>= ", env!("CARGO_PKG_RUST_VERSION"), ")");
+    assert!(control.contains(cargo), "{control}");
+}
+
+#[test]
+fn no_file_is_installed_through_a_link_to_usr() {
+    for row in rows() {
+        let is_real = row.folder.starts_with("/usr/") || row.folder.starts_with("/etc/");
+        assert!(is_real, "{}", row.path());
+    }
+}

@@ -101,6 +101,31 @@ fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
 
 #[test]
 #[ignore = "needs root and X2Go software; all"]
+fn units_survive_if_dpkg_removes_packages_of_the_original_last() {
+    let lab = up(1, 0);
+    let host = lab.boot(BROKER).unwrap();
+    shell(&host, REMOVE_TEST_FILES);
+    shell(&host, NO_RECOMMENDED_PACKAGES);
+    let legacy = [LEGACY_DAEMON, &["x2gobroker-authservice"]].concat();
+    let original = share(&lab, "original", &fetch(&legacy).unwrap());
+    shell(&host, &format!("apt-get install --yes {original}/*.deb"));
+    let packages = share_new(&lab);
+    for package in ["common", "daemon"] {
+        let file = format!("{packages}/x2gobroker-{package}_*.deb");
+        shell(
+            &host,
+            &format!("dpkg --install --auto-deconfigure --force-confold {file}"),
+        );
+    }
+    shell(
+        &host,
+        "test -f /usr/lib/systemd/system/x2gobroker-authservice.service",
+    );
+    shell(&host, "systemctl is-active x2gobroker-authservice");
+}
+
+#[test]
+#[ignore = "needs root and X2Go software; all"]
 fn ca_of_the_first_version_moves_with_the_command_in_the_log_of_its_service() {
     let lab = up(1, 0);
     let host = boot(&lab, BROKER, &system("ready-12"));
