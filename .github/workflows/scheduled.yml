@@ -23,6 +23,17 @@ jobs:
       - uses: ./.github/actions/prepare
       - run: X2GOBROKER_FULL_SOAK=1 cargo xtask test --farm --all
 
+  debian-testing:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
+      - run: cargo xtask test --farm debian_testing
+
   release-build:
     runs-on: ubuntu-latest
     timeout-minutes: 120

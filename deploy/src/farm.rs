@@ -20,6 +20,8 @@ pub(crate) enum Tier {
     /// Needs a signed release.
     Release,
     Bench,
+    /// Needs Debian testing, which changes daily, and must not stop a release.
+    Preview,
 }
 
 /// Checks that this machine can build everything, create the systems and install the linters. Installs the packages that
@@ -66,8 +68,9 @@ pub(crate) fn create_systems(tier: Tier, cache: Option<&Cache>) -> Result<()> {
         let key = Key::new(name, &recipe(&root().join("tests/farm"), script, name)?);
         cache.restore_or_create(&key, &folder, create)
     };
-    let highest = if tier == Tier::Bench { Tier::Ci } else { tier };
-    for (name, _) in SYSTEMS.iter().filter(|(_, lowest)| *lowest <= highest) {
+    let highest = if tier > Tier::Release { Tier::Ci } else { tier };
+    let is_needed = |lowest: Tier| lowest <= highest || lowest == tier;
+    for (name, _) in SYSTEMS.iter().filter(|(_, lowest)| is_needed(*lowest)) {
         create("create-system.sh", name)?;
     }
     create("xpra-6.sh", XPRA_6)?;
@@ -104,7 +107,7 @@ fn recipe(scripts: &Path, script: &str, system: &str) -> Result<Vec<String>> {
 pub(crate) fn build_other_programs(tier: Tier) -> Result<()> {
     let agent = "--bin=x2gobroker-agentd";
     match tier {
-        Tier::Ci => return Ok(()),
+        Tier::Ci | Tier::Preview => return Ok(()),
         Tier::All => build(&["--release", agent])?,
         Tier::Release => {}
         Tier::Bench => {
@@ -158,7 +161,7 @@ pub(crate) fn has_xpra_6() -> Result<bool> {
 /// The system in which the tests run.
 const DEBIAN_12: &str = "debian-12";
 /// The recipes in `tests/farm/systems`, each with the lowest tier that needs it.
-const SYSTEMS: [(&str, Tier); 14] = [
+const SYSTEMS: [(&str, Tier); 15] = [
     (DEBIAN_12, Tier::Ci),
     ("debian-13", Tier::Ci),
     ("desktops-13", Tier::Ci),
@@ -173,6 +176,7 @@ const SYSTEMS: [(&str, Tier); 14] = [
     ("programs-13", Tier::All),
     ("ready-12", Tier::All),
     ("enterprise-linux", Tier::Release),
+    ("readme-testing", Tier::Preview),
 ];
 /// The name of the folder with xpra 6, see `tests/farm/xpra_6.rs`.
 const XPRA_6: &str = "xpra-6";

@@ -358,6 +358,7 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
     if options.release.is_none() {
         lines.push("tests of the signed packages: as root, cargo xtask release".to_owned());
     }
+    lines.push("Debian testing: as root, cargo xtask test --farm debian_testing".to_owned());
     lines.push("benches, which were only compiled: cargo xtask bench".to_owned());
     lines.push("fuzz targets, which were only compiled: see CONTRIBUTING.md".to_owned());
     Ok(lines)

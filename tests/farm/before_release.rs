@@ -6,6 +6,7 @@ mod broken_servers;
 mod browser_versions;
 mod class;
 mod clocks;
+mod debian_testing;
 mod desktops;
 mod enterprise_linux;
 mod faults;

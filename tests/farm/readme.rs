@@ -11,7 +11,7 @@ use crate::{keys_and_tokens, second_broker, separate_accounts, tasks};
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn commands_of_the_readme_give_a_user_a_desktop() {
-    follow_the_readme(&up(2, 1), Mate::Small);
+    follow_the_readme(&up(2, 1), "readme-13", Mate::Small);
 }
 
 /// How much of the desktop the first host gets.
@@ -25,9 +25,9 @@ pub(crate) enum Mate {
 
 /// Sets up the first host, logs a user in, and adds a server, and a broker if the lab has another. Then follows the keys
 /// up to a purge.
-pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
+pub(crate) fn follow_the_readme(lab: &Lab, system_name: &str, mate: Mate) {
     let _web_server = repository::serve(lab);
-    let system = system("readme-13");
+    let system = system(system_name);
     let first = boot(lab, HostName::broker(1), &system);
     start_x2goserver(&first);
     if mate == Mate::Small {

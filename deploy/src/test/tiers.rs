@@ -113,9 +113,10 @@ fn parse_run(text: &str) -> Result<(Tier, Systems)> {
         "all" => Tier::All,
         "release" => Tier::Release,
         "bench" => Tier::Bench,
+        "preview" => Tier::Preview,
         other => {
             bail!(
-                "{other:?} is no tier; write ci, all, release or bench, and optionally \"swapped\""
+                "{other:?} is no tier; write ci, all, release, bench or preview, and optionally \"swapped\""
             )
         }
     };

@@ -9,5 +9,5 @@ use crate::readme::{Mate, follow_the_readme};
 fn commands_of_the_readme_give_a_user_a_desktop_without_ipv4() {
     let lab = up(1, 1);
     use_only_ipv6(&lab);
-    follow_the_readme(&lab, Mate::Complete);
+    follow_the_readme(&lab, "readme-13", Mate::Complete);
 }
