@@ -58,6 +58,10 @@ impl NoticeBook {
             if old.is_outcome() || !causes.contains(&old.cause) {
                 return true;
             }
+            // The shutdown has begun, and `settle` needs the warning to explain the end.
+            if overdue_for(old, since_epoch).is_some() && !wanted.contains_key(&key(old)) {
+                return true;
+            }
             let is_same = wanted.get(&key(old)).is_some_and(|new| {
                 let is_same_time = new.kind == Kind::Message || new.time == old.time;
                 is_same_time && (new.kind, &new.message) == (old.kind, &old.message)
@@ -97,6 +101,22 @@ impl NoticeBook {
         since_epoch: Duration,
     ) {
         let time = since_epoch.as_secs();
+        // A shutdown ends sessions without an operation of ours, and usually after this process.
+        let warnings = self.issued.values();
+        let overdue = warnings.filter(|it| overdue_for(it, since_epoch).is_some());
+        for warning in Vec::from_iter(
+            overdue
+                .filter(|it| state_of(&it.session).is_none())
+                .cloned(),
+        ) {
+            let key = (warning.session.clone(), Kind::Ended);
+            let outcome = Notice {
+                kind: Kind::Ended,
+                is_shown: false,
+                ..warning
+            };
+            self.expected.entry(key).or_insert((outcome, now));
+        }
         for (key, (outcome, until)) in std::mem::take(&mut self.expected) {
             let is_true = match state_of(&outcome.session) {
                 None => outcome.kind == Kind::Ended,
@@ -119,6 +139,7 @@ impl NoticeBook {
                 Kind::Ended => age < ENDED_LIFE,
                 Kind::Suspended => age < DAY,
                 Kind::Message if notice.cause == Cause::Operator => age < DAY && state.is_some(),
+                _ if overdue_for(notice, since_epoch) >= Some(SHUTDOWN_TIME) => false,
                 _ if notice.is_of_limit() => state == Some(SessionState::Suspended),
                 _ if notice.cause == Cause::Idle => state == Some(SessionState::Running),
                 _ => state.is_some(),
@@ -135,6 +156,12 @@ impl NoticeBook {
     }
 }
 
+/// Returns how long ago maintenance should have ended the session of a warning.
+fn overdue_for(notice: &Notice, since_epoch: Duration) -> Option<Duration> {
+    let overdue = since_epoch.checked_sub(Duration::from_secs(notice.time));
+    overdue.filter(|_| (notice.kind, notice.cause) == (Kind::WillEnd, Cause::Drain))
+}
+
 /// Ranks notices for a full book. Warnings are few, and the reason of an end is kept longest.
 fn importance(kind: Kind) -> u8 {
     match kind {
@@ -147,6 +174,8 @@ fn importance(kind: Kind) -> u8 {
 
 /// A user who has forgotten a session may return weeks after its end.
 const ENDED_LIFE: Duration = DAY.saturating_mul(30);
+/// If the agent still runs this long after the time of a shutdown, an inhibitor has prevented it.
+const SHUTDOWN_TIME: Duration = Duration::from_secs(2 * 60);
 
 #[cfg(test)]
 mod tests {
@@ -206,6 +235,28 @@ mod tests {
             book.expect(notice(Kind::Suspended, cause), now + DAY);
             book.settle(|_| Some(Running), now, NOW);
             assert_eq!(kinds(&book), expected);
+        }
+    }
+
+    #[test]
+    fn warning_of_a_shutdown_explains_only_an_end_at_its_time() {
+        let now = Instant::now().into_std();
+        let at = |seconds| Duration::from_secs(NOW.as_secs().saturating_add_signed(seconds));
+        for (withdrawn_at, gone_at, expected) in [
+            (Some(1), 9000, vec![Kind::Ended]),
+            (None, 9000, vec![Kind::Ended]),
+            (None, -1, vec![]),
+            (Some(-1), 5, vec![]),
+            (Some(300), 305, vec![]),
+        ] {
+            let mut book = NoticeBook::default();
+            book.issue(notice(Kind::WillEnd, Cause::Drain), at(-600));
+            if let Some(seconds) = withdrawn_at {
+                book.set_warnings(&[Cause::Drain], Vec::new(), 0, at(seconds));
+                book.settle(|_| Some(Running), now, at(seconds));
+            }
+            book.settle(|_| None, now, at(gone_at));
+            assert_eq!(kinds(&book), expected, "{withdrawn_at:?} {gone_at}");
         }
     }
 

@@ -35,8 +35,24 @@ impl Shutdown {
         })
     }
 
+    /// Returns what both mean for users. A session that a drain suspends first can't be resumed before the shutdown ends it.
+    pub(super) fn combined_with(&self, drain: Option<Drain>) -> Drain {
+        let comes_first = |it: &Deadline| it.action != AtDeadline::Accept && it.at <= self.at;
+        let earlier = drain.and_then(|drain| {
+            let deadline = Deadline {
+                action: AtDeadline::Terminate,
+                ..drain.deadline.filter(comes_first)?
+            };
+            Some(Drain {
+                deadline: Some(deadline),
+                ..drain
+            })
+        });
+        earlier.unwrap_or_else(|| self.as_drain())
+    }
+
     /// Returns the drain that would mean the same for the users who work here.
-    pub(super) fn as_drain(&self) -> Drain {
+    fn as_drain(&self) -> Drain {
         Drain {
             deadline: Some(Deadline {
                 at: self.at,
@@ -54,7 +70,25 @@ const FILE: &str = "/run/systemd/shutdown/scheduled";
 
 #[cfg(test)]
 mod tests {
-    use super::{MAX_DRAIN_MESSAGE_BYTES, Shutdown};
+    use super::{AtDeadline, Deadline, Drain, MAX_DRAIN_MESSAGE_BYTES, Shutdown};
+
+    #[test]
+    fn no_drain_hides_that_sessions_will_end() {
+        let shutdown = Shutdown::parse("USEC=100000000\nMODE=reboot").unwrap();
+        for (action, at, expected) in [
+            (AtDeadline::Suspend, 50, 50),
+            (AtDeadline::Terminate, 50, 50),
+            (AtDeadline::Accept, 50, 100),
+            (AtDeadline::Suspend, 150, 100),
+        ] {
+            let drain = Drain {
+                deadline: Some(Deadline { at, action }),
+                ..Drain::default()
+            };
+            let found = shutdown.combined_with(Some(drain)).deadline.unwrap();
+            assert_eq!((found.action, found.at), (AtDeadline::Terminate, expected));
+        }
+    }
 
     #[test]
     fn only_a_real_shutdown_counts_and_its_message_fits_a_warning() {

@@ -543,25 +543,16 @@ impl State {
         }
     }
 
-    /// Of a drain and a shutdown, returns the one that first takes the users' sessions away.
+    /// Returns the drain or the shutdown of which users are warned.
     fn maintenance(&self, now: Now) -> Option<Drain> {
         let drain = self
             .drain
             .clone()
             .filter(|drain| drain.due(now.since_epoch).is_none());
-        let Some(shutdown) = &self.shutdown else {
-            return drain;
-        };
-        let comes_first = |drain: &Drain| {
-            drain
-                .deadline
-                .is_some_and(|it| it.action != AtDeadline::Accept && it.at <= shutdown.at)
-        };
-        Some(
-            drain
-                .filter(comes_first)
-                .unwrap_or_else(|| shutdown.as_drain()),
-        )
+        match &self.shutdown {
+            Some(shutdown) => Some(shutdown.combined_with(drain)),
+            None => drain,
+        }
     }
 
     /// Returns the failed starts because of which users should get other servers now. From time to time, one user may try.
