@@ -23,7 +23,7 @@ pub(crate) struct RetireFacts {
     host_keys: HostKeyFacts,
     /// The HTTPS key that the configuration names.
     key: Option<PathBuf>,
-    /// Further files of setup that exist.
+    /// Further files that exist.
     files: Vec<&'static str>,
     accounts: Option<AccountFacts>,
     /// Those in keepalived's configuration, unless it serves only the broker, and is among `units`.
@@ -57,6 +57,7 @@ impl RetireFacts {
                 PREVIOUS_FILES,
                 ADDRESS_FILE,
                 HISTORY_FILE,
+                LOGIN_HISTORY_FILE,
                 REVISIONS_FILE,
                 RECEIVED_KEYS,
                 SHARING_MARKER,
@@ -104,6 +105,8 @@ pub(crate) fn plan(facts: RetireFacts) -> Plan {
     plan
 }
 
+/// It has personal data, which only a running broker deletes in time.
+const LOGIN_HISTORY_FILE: &str = "/var/lib/x2gobroker/history";
 /// The manual has the admin install it if keepalived serves nothing else.
 const KEEPALIVED_DROP_IN: &str = "/etc/systemd/system/keepalived.service.d/x2gobroker.conf";
 /// In the order in which they stop. The broker's last clients still need the authservice.
