@@ -18,7 +18,8 @@ pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<P
     let mut problems = Vec::new();
     let unknown = mesh_hosts(backend.profiles.iter(), backend.query_mode)
         .filter(|(host, _)| view.never_had_agent(host) || view.is_revoked(host));
-    for (host, profile) in unknown.take(MAX_UNKNOWN) {
+    let closed = closed_profiles(backend.profiles.iter(), backend.query_mode, view);
+    for (host, profile) in unknown.chain(closed).take(MAX_UNKNOWN) {
         let servers = view.nodes().map(|server| server.node.as_str());
         let problem = unknown_host(file, profile, &host.name, servers);
         problems.push(if view.is_revoked(host) {
@@ -96,6 +97,18 @@ fn mesh_hosts<'a>(
     hosts.into_values()
 }
 
+/// Returns the profiles of the other modes whose hosts are all revoked, each with its first host.
+fn closed_profiles<'a>(
+    profiles: impl Iterator<Item = &'a SessionProfile>,
+    default_mode: AgentQueryMode,
+    view: &FarmView,
+) -> impl Iterator<Item = (&'a ProfileHost, &'a SessionProfile)> {
+    profiles
+        .filter(move |it| it.query_mode.unwrap_or(default_mode) != AgentQueryMode::Mesh)
+        .filter(|it| view.revoked_hosts(it).len() == it.hosts.len())
+        .filter_map(|it| Some((it.hosts.first()?, it)))
+}
+
 fn unknown_host<'a>(
     file: &str,
     profile: &SessionProfile,
@@ -133,7 +146,8 @@ const MAX_UNKNOWN: usize = 100;
 mod tests {
     use proto::Labels;
 
-    use super::{label_says_no, mesh_hosts, unknown_host};
+    use super::{closed_profiles, label_says_no, mesh_hosts, unknown_host};
+    use crate::farm::view::testing::view_with_revoked;
     use crate::profiles::{AgentQueryMode, SessionProfiles};
 
     #[test]
@@ -153,6 +167,15 @@ mod tests {
             );
             assert_eq!(found.is_some(), is_reported, "{host} {label}");
         }
+    }
+
+    #[test]
+    fn profile_is_closed_if_all_its_hosts_are_revoked() {
+        let text = "[a]\nhost=s1,s2\n[b]\nhost=s2\n[c]\nhost=@all\n";
+        let (profiles, _) = SessionProfiles::parse("profiles", text).unwrap();
+        let view = view_with_revoked("s2");
+        let closed = closed_profiles(profiles.iter(), AgentQueryMode::None, &view);
+        assert_eq!(Vec::from_iter(closed.map(|(_, it)| it.id.as_str())), ["b"]);
     }
 
     #[test]

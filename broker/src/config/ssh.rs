@@ -68,7 +68,15 @@ impl SshConfig {
             return Step::Client.unknown(NO_NAME_SERVICE);
         };
         let rules = saved_sshd::read();
-        if let Some(keyword) = rules
+        if rules.as_ref().is_some_and(saved_sshd::is_stopped) {
+            StepResult {
+                remedy: "start sshd on this broker host".to_owned(),
+                ..refused(
+                    Code::SshPortClosed,
+                    "nothing listens on the port of this broker's sshd",
+                )
+            }
+        } else if let Some(keyword) = rules
             .as_ref()
             .and_then(|rules| rules.refusal(&account.name, &groups))
         {

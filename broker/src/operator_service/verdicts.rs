@@ -173,6 +173,10 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
             &format!("the session {} on {} hangs", session.id, session.node),
         );
     }
+    let of_resume = obstacle_to_resume(profile);
+    if let Some((Verdict::Fails, reason)) = &of_resume {
+        return with(Verdict::Fails, reason);
+    }
     let failure = most_relevant_failure(profile);
     let n_servers = profile.servers.len();
     let n_working = profile
@@ -188,6 +192,7 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
     });
     let doubt = doubt
         .map(|step| step.text)
+        .or(of_resume.map(|(_, reason)| reason))
         .or_else(|| unexplained_attempt(check, profile));
     match (doubt, failure) {
         _ if n_working == 0 && profile.unchecked_servers > 0 => with(
@@ -208,6 +213,30 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
             with(Verdict::Works, &format!("on {names}"))
         }
     }
+}
+
+/// A user who has a session is sent to its server, however well the others work.
+fn obstacle_to_resume(profile: &ProfileCheck) -> Option<(Verdict, String)> {
+    let with_session = profile.servers.iter().filter(|server| server.has_session);
+    let failures = with_session.flat_map(|server| {
+        let steps = server.steps.iter().cloned().map(StepResult::from);
+        // Servers that take no new sessions still resume theirs.
+        let failed = steps.filter(|step| step.has_failed() && !step.is_of(Step::Server));
+        failed.map(|step| {
+            let stops_ssh = [Step::Port, Step::Account, Step::Sshd];
+            let verdict = if stops_ssh.into_iter().any(|it| step.is_of(it)) {
+                Verdict::Fails
+            } else {
+                Verdict::Unknown
+            };
+            let reason = format!(
+                "{}, which has the user's session: {}",
+                server.server, step.text
+            );
+            (verdict, reason)
+        })
+    });
+    failures.min_by_key(|(verdict, _)| *verdict)
 }
 
 /// Returns the first failure of a server. The user's own faults come first, and a server that is drained or down last.
@@ -427,6 +456,7 @@ mod tests {
             steps: Vec::from_iter(
                 (!would_work).then(|| Step::Server.failed(Code::ServerDown, "it is down").into()),
             ),
+            has_session: false,
         };
         ProfileCheck {
             profile: name.to_lowercase(),
@@ -468,6 +498,7 @@ mod tests {
                 server: format!("s{number}"),
                 would_work: !steps.iter().any(super::StepResult::has_failed),
                 steps: steps.into_iter().map(Into::into).collect(),
+                has_session: false,
             };
             let check = CheckLoginResponse {
                 profiles: vec![ProfileCheck {
@@ -479,6 +510,25 @@ mod tests {
             let found = &LoginReport::new(&check).profiles[0];
             let line = format!("{} {}", found.verdict.name(), found.reason);
             assert!(line.starts_with(expected), "{line}");
+        }
+    }
+
+    #[test]
+    fn server_with_the_session_of_the_user_decides() {
+        for (step, code, expected) in [
+            (Step::Account, Code::ProcessLimit, "fails"),
+            (Step::Sshd, Code::SshdRefuses, "fails"),
+            (Step::Home, Code::HomeUnusable, "unknown"),
+            (Step::Server, Code::ServerNotReady, "works"),
+        ] {
+            let mut office = profile("Office", &[false, true]);
+            office.servers[0].steps = vec![step.failed(code, "why").into()];
+            let verdicts = [true, false].map(|has_session| {
+                office.servers[0].has_session = has_session;
+                let found = super::judge(&CheckLoginResponse::default(), &office);
+                found.verdict.name()
+            });
+            assert_eq!(verdicts, [expected, "works"], "{step:?}");
         }
     }
 

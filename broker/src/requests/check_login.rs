@@ -337,6 +337,16 @@ impl Plan<'_> {
             steps.extend(answer.into_iter().flatten().cloned());
             let warning = self.profile.kdrive_warning();
             steps.extend(warning.map(|text| Step::Desktop.warning(Code::ProgramNeedsKDrive, text)));
+            let has_session = question.as_ref().is_some_and(|(node, account, _)| {
+                let server = view.node(node);
+                let mut sessions = server
+                    .iter()
+                    .flat_map(|it| it.occupancy.get(account).sessions);
+                sessions.any(|session| {
+                    let profile = session.profile.as_ref();
+                    !session.id.is_xpra() && profile.is_none_or(|id| *id == self.profile.id)
+                })
+            });
             steps.extend(question.and_then(|(node, account, _)| {
                 last_attempt.step_of_server(view, view.node(&node)?, &account, self.login)
             }));
@@ -344,6 +354,7 @@ impl Plan<'_> {
                 server: host.name.clone(),
                 would_work: !steps.iter().any(StepResult::has_failed),
                 steps: steps.into_iter().map(Into::into).collect(),
+                has_session,
             });
         }
         ProfileCheck {
@@ -417,6 +428,11 @@ fn of_browsers(
 fn of_state(view: &FarmView, host: &ProfileHost) -> StepResult {
     let server = view.hosts().resolve(host).and_then(|node| view.node(node));
     match server {
+        _ if view.is_revoked(host) => StepResult {
+            remedy: "let it join again, or run on the CA host: x2gobrokerctl release NAME"
+                .to_owned(),
+            ..Step::Server.failed(Code::CertificateRevoked, "it was revoked")
+        },
         None => Step::Server.unknown("it has no agent in the mesh"),
         Some(server) if !server.reachability.is_live() => {
             Step::Server.failed(Code::ServerDown, "it is down")
@@ -446,3 +462,19 @@ const MAX_PROFILES: usize = 10_000;
 const MAX_CALLS: usize = 64;
 /// An agent needs 6 s if a home hangs and another user is being checked.
 const TIMEOUT: Duration = Duration::from_secs(9);
+
+#[cfg(test)]
+mod tests {
+    use super::of_state;
+    use crate::farm::view::testing::view_with_revoked;
+    use crate::profiles::SessionProfiles;
+
+    #[test]
+    fn revoked_server_is_no_host_without_an_agent() {
+        let view = view_with_revoked("s2");
+        let (profiles, _) = SessionProfiles::parse("profiles", "[a]\nhost=s1,s2").unwrap();
+        let hosts = profiles.get("a").unwrap().hosts.iter();
+        let failures = hosts.map(|host| of_state(&view, host).has_failed());
+        assert_eq!(Vec::from_iter(failures), [false, true]);
+    }
+}

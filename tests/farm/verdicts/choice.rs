@@ -140,6 +140,9 @@ fn broker_that_refuses_users_over_ssh_is_named() {
     );
     wait_for(&first, &refuses("AllowGroups"));
     shell(&second, "rm /etc/ssh/sshd_config.d/site.conf");
+    shell(&second, "systemctl stop ssh");
+    wait_for(&first, &refuses("nothing listens"));
+    shell(&second, "systemctl start ssh");
     wait_for(&first, &check("--client-kind ssh"));
     wait_for(&first, &format!("! {differs}"));
 }

@@ -1,14 +1,16 @@
 //! The rules of this host's sshd for users, as root has saved them for the daemon, which can't ask sshd.
 
-use std::fs;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
 
 use proto::sshd::{SshdSettings, value_of};
 
 /// In the `RuntimeDirectory` of x2gobroker-daemon-sshd.service.
 pub const SSHD_RULES_FILE: &str = "/run/x2gobroker-daemon-sshd/rules";
 
-/// Returns the text to save: the lines of `sshd -T` that exclude users. None if a `Match` block in one of sshd's `files` may
-/// replace them.
+/// Returns the text to save: the lines of `sshd -T` that exclude users, and its addresses. None if a `Match` block in one of
+/// sshd's `files` may replace the rules.
 pub fn sshd_rules(general: &SshdSettings, files: &[String]) -> Option<String> {
     let is_rule = |line: &str| {
         KEYWORDS
@@ -31,7 +33,9 @@ pub fn sshd_rules(general: &SshdSettings, files: &[String]) -> Option<String> {
             || in_blocks.any(|line| is_rule(line) || value_of(line, "Include").is_some())
     };
     let printed = general.to_string();
-    let rules = printed.lines().filter(|line| is_rule(line));
+    let rules = printed
+        .lines()
+        .filter(|line| is_rule(line) || value_of(line, "ListenAddress").is_some());
     (!files.iter().any(has_conditions)).then(|| rules.flat_map(|line| [line, "\n"]).collect())
 }
 
@@ -41,11 +45,57 @@ pub(super) fn read() -> Option<SshdSettings> {
     ))
 }
 
+/// Returns whether the kernel knows that nothing listens on sshd's ports. A test connection would appear in sshd's log.
+pub(super) fn is_stopped(settings: &SshdSettings) -> bool {
+    let ports = settings.ports();
+    let listens = |table| File::open(table).map(|file| has_listener(BufReader::new(file), &ports));
+    !ports.is_empty()
+        && listens("/proc/net/tcp").is_ok_and(|it| !it)
+        // A host without IPv6 lacks this file.
+        && !listens("/proc/net/tcp6").unwrap_or(false)
+}
+
+/// Reads only the listening sockets, which come first. A broker can have thousands of others.
+fn has_listener(table: impl BufRead, ports: &BTreeSet<u16>) -> bool {
+    let listening_port = |line: String| {
+        let [_, local, _, "0A", ..] = *Vec::from_iter(line.split_whitespace()) else {
+            return None;
+        };
+        u16::from_str_radix(local.rsplit_once(':')?.1, 16).ok()
+    };
+    let lines = table.lines().map_while(Result::ok).skip(1);
+    lines
+        .map_while(listening_port)
+        .any(|port| ports.contains(&port))
+}
+
 const KEYWORDS: [&str; 4] = ["AllowUsers", "DenyUsers", "AllowGroups", "DenyGroups"];
 
 #[cfg(test)]
 mod tests {
-    use super::{SshdSettings, sshd_rules};
+    use std::net::TcpListener;
+
+    use super::{SshdSettings, is_stopped, sshd_rules};
+
+    #[test]
+    fn sshd_is_stopped_only_if_none_of_its_ports_is_open() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let open = format!("listenaddress {}", listener.local_addr().unwrap());
+        // Nothing can listen on this port.
+        let closed = "listenaddress 0.0.0.0:0";
+        for (printed, expected) in [
+            (closed, true),
+            (&format!("{closed}\n{open}"), false),
+            ("", false),
+        ] {
+            let saved = sshd_rules(&SshdSettings::parse(printed), &[]).unwrap();
+            assert_eq!(
+                is_stopped(&SshdSettings::parse(&saved)),
+                expected,
+                "{printed}"
+            );
+        }
+    }
 
     #[test]
     fn rules_are_saved_unless_a_block_may_replace_them() {

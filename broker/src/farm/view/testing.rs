@@ -257,3 +257,10 @@ pub(crate) fn view_of(
     }
     farm.view().clone()
 }
+
+/// Returns a view without servers, in which the CA lists this one as revoked.
+pub(crate) fn view_with_revoked(name: &str) -> FarmView {
+    let mut farm = empty_farm(Instant::now());
+    farm.set_revoked([node(name)].into());
+    farm.view().clone()
+}
