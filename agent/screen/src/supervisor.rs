@@ -8,7 +8,6 @@ mod handover;
 mod windows;
 
 use std::ffi::OsString;
-use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -49,13 +48,13 @@ pub(super) fn run(command: &[OsString]) -> Result<()> {
 
 /// Returns how long a session lasts in this state; None if there is no limit.
 fn timeout_in(state: (ProcessState, WindowState)) -> Option<Duration> {
-    use ProcessState::{Failed, OnlyDescendants, Running, Succeeded};
+    use ProcessState::{Failed, OnlyDescendants, OutputOpen, Running, Succeeded};
     use WindowState::{AllClosed, NoDisplay, NoneYet, Open};
     match state {
-        (Running, _) | (_, Open) => None,
+        (Running, _) | (_, Open) | (OutputOpen, NoneYet) => None,
         (_, NoDisplay) | (Failed, NoneYet) => Some(Duration::ZERO),
         (OnlyDescendants, NoneYet) => Some(FIRST_WINDOW_TIMEOUT),
-        (OnlyDescendants, AllClosed) => Some(NEXT_WINDOW_TIMEOUT),
+        (OutputOpen | OnlyDescendants, AllClosed) => Some(NEXT_WINDOW_TIMEOUT),
         (Succeeded, NoneYet) => Some(FIRST_SERVICE_WINDOW_TIMEOUT),
         (Succeeded | Failed, AllClosed) => Some(NEXT_SERVICE_WINDOW_TIMEOUT),
     }
@@ -69,9 +68,9 @@ fn wait_for_change(
     if windows.read_events() {
         return Ok(());
     }
-    let sources = [Some(children.as_fd()), windows.socket()];
-    let sources = sources.iter().flatten();
-    let mut sources = Vec::from_iter(sources.map(|source| PollFd::new(source, PollFlags::IN)));
+    let display = windows.socket();
+    let display = display.iter().map(|it| PollFd::new(it, PollFlags::IN));
+    let mut sources = Vec::from_iter(children.sources().chain(display));
     let timeout = timeout.map(Timespec::try_from).transpose()?;
     retry_on_intr(|| poll(&mut sources, timeout.as_ref()))?;
     Ok(())
@@ -88,7 +87,7 @@ const NEXT_SERVICE_WINDOW_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
-    use super::ProcessState::{Failed, OnlyDescendants, Running, Succeeded};
+    use super::ProcessState::{Failed, OnlyDescendants, OutputOpen, Running, Succeeded};
     use super::WindowState::{AllClosed, NoDisplay, NoneYet, Open};
     use super::timeout_in;
 
@@ -96,6 +95,7 @@ mod tests {
     fn session_ends_only_without_its_program_and_without_windows() {
         for (processes, expected) in [
             (Running, [None; 4]),
+            (OutputOpen, [None, None, Some(10), Some(0)]),
             (OnlyDescendants, [Some(60), None, Some(10), Some(0)]),
             (Succeeded, [Some(10), None, Some(2), Some(0)]),
             (Failed, [Some(0), None, Some(2), Some(0)]),

@@ -1,8 +1,9 @@
 //! The program of an application's session, and the processes that it leaves behind.
 
 use std::ffi::OsString;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::io::{self, PipeReader};
 use std::process::Command;
+use std::thread;
 
 use anyhow::{Context as _, Result};
 use nix::errno::Errno;
@@ -11,12 +12,14 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::processes::name_of;
 
-/// Its file descriptor is readable when a child has exited.
 pub(super) struct Children {
     exits: SignalFd,
+    /// The program's standard output, until its last writer has closed it.
+    output: Option<PipeReader>,
     program: Pid,
     /// The program's last name. Launchers replace themselves with the real program.
     name: Option<String>,
@@ -27,6 +30,9 @@ pub(super) struct Children {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProcessState {
     Running,
+    /// The program has exited, but something that it has started still has its standard output. X2Go waits for that, so
+    /// launchers may rely on it.
+    OutputOpen,
     /// The program has exited, but something that it has started still runs.
     OnlyDescendants,
     /// No process is left, and the program's exit status was 0.
@@ -46,16 +52,22 @@ impl Children {
         let signals = SigSet::from(Signal::SIGCHLD);
         let exits = SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
         // Like x2goruncommand, bash also runs scripts that lack a `#!` line.
-        let mut bash = Command::new("/bin/bash");
-        bash.args(["--norc", "-c", r#"exec -- "$@""#, "bash"]);
-        let program = bash
+        let shell = ["--norc", "-c", r#"exec -- "$@""#, "bash"];
+        // With our own standard output, any descendant could keep x2goruncommand from ending the session.
+        let (output, writer) = io::pipe()?;
+        let program = Command::new("/bin/bash")
+            .args(shell)
             .args(command)
+            .stdout(writer)
             .spawn()
             .context("bash can't be started")?;
         // Only now, since the program would inherit the mask.
         signals.thread_block()?;
+        let mut reader = output.try_clone()?;
+        thread::spawn(move || io::copy(&mut reader, &mut io::stdout()));
         Ok(Self {
             exits,
+            output: Some(output),
             program: Pid::from_raw(program.id().try_into()?),
             name: None,
             has_succeeded: None,
@@ -68,12 +80,16 @@ impl Children {
         if self.has_succeeded.is_none() {
             self.name = name_of(self.program);
         }
+        self.output.take_if(|output| is_closed(output));
         loop {
             match (
                 waitpid(None, Some(WaitPidFlag::WNOHANG)),
                 self.has_succeeded,
             ) {
                 (Ok(WaitStatus::StillAlive), None) => return ProcessState::Running,
+                (Ok(WaitStatus::StillAlive), Some(_)) if self.output.is_some() => {
+                    return ProcessState::OutputOpen;
+                }
                 (Ok(WaitStatus::StillAlive), Some(_)) => return ProcessState::OnlyDescendants,
                 (Err(Errno::ECHILD), Some(true)) => return ProcessState::Succeeded,
                 (Err(Errno::ECHILD), _) => return ProcessState::Failed,
@@ -91,10 +107,19 @@ impl Children {
             .as_deref()
             .filter(|_| self.has_succeeded == Some(true))
     }
+
+    /// Returns the sources that become ready when [`Self::reap`] may have another result.
+    pub(super) fn sources(&self) -> impl Iterator<Item = PollFd<'_>> {
+        let exits = PollFd::new(&self.exits, PollFlags::IN);
+        self.output.iter().map(hang_up_of).chain([exits])
+    }
 }
 
-impl AsFd for Children {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.exits.as_fd()
-    }
+fn is_closed(pipe: &PipeReader) -> bool {
+    poll(&mut [hang_up_of(pipe)], Some(&Timespec::default())) == Ok(1)
+}
+
+/// The kernel reports a hang-up without being asked.
+fn hang_up_of(pipe: &PipeReader) -> PollFd<'_> {
+    PollFd::new(pipe, PollFlags::empty())
 }
