@@ -71,6 +71,40 @@ fn application_lasts_while_it_has_a_window_in_either_client() {
         end_sessions(&host, &user);
     }
     open_tab(&host, "Terminal").wait_for("picture");
+
+    // A process that is left behind does not hold up the end of the session.
+    let _tab = open_tab(&host, "Untidy");
+    wait_for(&host, "pgrep -f 'x2goruncommand.*untid[y]'", |_| true);
+    wait_for(&host, "! pgrep -f 'x2goruncommand.*untid[y]'", |_| true);
+
+    host.shell("echo DenyUsers alice >/etc/ssh/sshd_config.d/site.conf; systemctl reload ssh");
+    let check = "x2gobrokerctl check-login alice --profile Terminal || :";
+    wait_for(&host, check, |report| {
+        report.contains("broker1, which has the user's session")
+    });
+}
+
+#[test]
+#[ignore = "needs root and X2Go software; all"]
+fn covered_windows_of_kdrive_are_back_after_each_resume() {
+    let lab = up(1, 0);
+    let host = set_up_programs(&lab, "desktops-13");
+    host.prepare_for_kdrive();
+    let user = start_chromium(&lab);
+    user.does("click('Launcher-kdrive'), see_window('greeter')");
+    let display = display_of(&as_alice(&host, "x2golistsessions | cut -d '|' -f 2"));
+    for title in ["second", "third"] {
+        let start =
+            format!("DISPLAY=:{display} setsid --fork xterm -T {title} -e cat >/dev/null 2>&1");
+        as_alice(&host, &start);
+        user.does(&format!("see_window('{title}')"));
+    }
+    for _ in 0..6 {
+        user.does(
+            "js('document.querySelector(`#leave`).click()'), devices.see_in_list('Suspended')",
+        );
+        user.does("click('Resume'), desktop(), wait(lambda: windows() == 'greeter|second|[third]', 'all windows')");
+    }
 }
 
 fn minimise_in_x2go_client(host: &Host<'_>, user: &User<'_>) {
@@ -190,6 +224,7 @@ const WITHOUT_HELP: &str = "rm -rf .jedit; mkdir .jedit; { echo firstTime=false;
 /// The launcher has no `#!` line, and its program loads for longer than a session without processes waits.
 const SET_UP: &str = r#"
     echo '(sleep 12; exec setsid greeter) >/dev/null 2>&1 &' | install /dev/stdin /opt/launcher
+    echo 'sleep infinity & exec xterm -e sleep 5' | install /dev/stdin /opt/untidy
     printf '%s\n' '#!/bin/sh' 'test -t 0 && { printf "[%s]" "$@"; cat; } >notes' | install /dev/stdin /usr/local/bin/take-notes
     mkdir /usr/share/applications/vendor
     cd /usr/share/applications/vendor
@@ -203,6 +238,7 @@ const SET_UP: &str = r#"
 Launcher|/opt/launcher
 Launcher-kdrive|/opt/launcher|kdrive=true
 Silent|true
+Untidy|/opt/untidy
 Failing|timeout 3 sleep infinity
 Missing|matlab -desktop
 Missing-kdrive|matlab -desktop|kdrive=true

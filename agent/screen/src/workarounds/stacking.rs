@@ -11,7 +11,9 @@ use proto::SessionKind;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use x11rb::CURRENT_TIME;
-use x11rb::protocol::xproto::{ConnectionExt as _, InputFocus, Window};
+use x11rb::protocol::xproto::{
+    AtomEnum, ConfigureWindowAux, ConnectionExt as _, InputFocus, Window,
+};
 use x11rb::rust_connection::RustConnection;
 
 use crate::openbox::Openbox;
@@ -26,16 +28,17 @@ pub(crate) enum OldOrder {
 }
 
 impl OldOrder {
-    /// Call this before the session has a client again. Only KDrive answers quickly then.
+    /// Call this before the session has a client again. Only KDrive answers quickly then. Also prepares its windows.
     pub(crate) async fn read(kind: SessionKind, session: Display) -> Option<Self> {
         if !kind.is_kdrive() {
             return Some(Self::Reversed);
         }
-        let title = timeout(
-            TIMEOUT,
-            spawn_blocking(move || focused_title(&session.connect()?)),
-        )
-        .await;
+        let title = spawn_blocking(move || {
+            let x = session.connect()?;
+            uncover_windows(&x)?;
+            focused_title(&x)
+        });
+        let title = timeout(TIMEOUT, title).await;
         title.ok()?.ok()?.ok().map(Self::Focused)
     }
 
@@ -61,6 +64,31 @@ impl OldOrder {
         });
         let _or_other_order = timeout(TIMEOUT, restored).await;
     }
+}
+
+/// Moves the main windows so that a column of pixels of each is visible. Openbox maximises them again.
+///
+/// The client of KDrive hides a window that is fully covered when it first hears of it.
+///
+/// Symptom: after a resume, a window is missing from the toolbar. Affects x2gokdriveclient 0.0.0.1.
+fn uncover_windows(x: &RustConnection) -> Result<()> {
+    let is_main = |window: &Window| {
+        let asked = x.get_property(
+            false,
+            *window,
+            AtomEnum::WM_TRANSIENT_FOR,
+            AtomEnum::ANY,
+            0,
+            1,
+        );
+        asked.is_ok_and(|asked| asked.reply().is_ok_and(|parent| parent.value.is_empty()))
+    };
+    for (window, column) in managed_windows(x)?.into_iter().filter(is_main).zip(0..) {
+        let _has_gone = x
+            .configure_window(window, &ConfigureWindowAux::new().x(column))?
+            .check();
+    }
+    Ok(())
 }
 
 /// The client of KDrive names a window after it has shown it, and activates others while it restores their order.
