@@ -49,7 +49,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use proto::SessionId;
 
-use workarounds::{defer, drawing, focus, hook, screen_saver, start};
+use workarounds::{defer, drawing, focus, hook, screen_saver, splash, start};
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
@@ -87,6 +87,9 @@ struct Options {
     /// Give the input focus back to the active window after a resume. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     restore_focus: Option<SessionId>,
+    /// Remove x2goagent's logo when a new desktop has its first window. The hook also uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    remove_splash: Option<SessionId>,
     /// For two minutes, keep a screen saver's stopped animation from blocking this session's display.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     continue_animation: Option<SessionId>,
@@ -140,6 +143,10 @@ fn main() -> ExitCode {
             restore_focus: Some(session),
             ..
         } => focus::restore(&session),
+        Options {
+            remove_splash: Some(session),
+            ..
+        } => splash::remove_at_first_window(&session),
         Options {
             continue_animation: Some(session),
             ..

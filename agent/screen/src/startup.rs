@@ -34,7 +34,8 @@ impl Drop for StartupWatch {
     }
 }
 
-fn wait_for_window(x: &RustConnection) -> Result<()> {
+/// Also removes x2goagent's logo, which would hide that window.
+pub(crate) fn wait_for_window(x: &RustConnection) -> Result<()> {
     let root = root_of(x)?;
     let events = ChangeWindowAttributesAux::new().event_mask(EventMask::SUBSTRUCTURE_NOTIFY);
     x.change_window_attributes(root, &events)?;
