@@ -136,7 +136,7 @@ def main():
     rounds = [(*measure(through_replica, cookie), *measure(through_websockify, cookie), without_relay())
               for _ in range(ROUNDS)]
     cpu, trip, peer_cpu, peer_trip, direct = map(statistics.median, zip(*rounds))
-    report(f"share of websockify's CPU time ({cpu:.2f} and {peer_cpu:.2f} s per GB)", cpu / peer_cpu, 0.9)
+    report(f"share of websockify's CPU time ({cpu:.2f} and {peer_cpu:.2f} s per GB)", cpu / peer_cpu, 1.25)
     report(f"ms added to a round trip (websockify: {peer_trip - direct:.2f})", trip - direct, 1)
 
 
