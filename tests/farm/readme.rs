@@ -146,7 +146,8 @@ fn check_package_scripts(lab: &Lab, first: &Booted<'_>, server: &Booted<'_>) {
         );
         assert_ne!(pid(), before);
     }
-    let settings = || shell(server, "sshd -T | grep ^authorizedkeys");
+    // Newer versions of sshd print their keywords with capitals.
+    let settings = || shell(server, "sshd -T | grep -i ^authorizedkeys").to_lowercase();
     let before = settings();
     let typo = "/etc/ssh/sshd_config.d/typo.conf";
     let said = shell(

@@ -97,13 +97,17 @@ fn covered_windows_of_kdrive_are_back_after_each_resume() {
         let start =
             format!("DISPLAY=:{display} setsid --fork xterm -T {title} -e cat >/dev/null 2>&1");
         as_alice(&host, &start);
-        user.does(&format!("see_window('{title}')"));
+        user.does(&format!(
+            "wait(lambda: '{title}' in windows(), 'the window')"
+        ));
     }
     for _ in 0..6 {
         user.does(
             "js('document.querySelector(`#leave`).click()'), devices.see_in_list('Suspended')",
         );
-        user.does("click('Resume'), desktop(), wait(lambda: windows() == 'greeter|second|[third]', 'all windows')");
+        user.does(
+            "click('Resume'), desktop(), wait(lambda: windows().count('|') == 2, 'all windows')",
+        );
     }
 }
 

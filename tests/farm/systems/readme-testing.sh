@@ -1,7 +1,9 @@
 # shellcheck shell=sh
 # A new Debian testing for the commands of the README. As on Ubuntu 25.10 and later, sudo and most coreutils are those in Rust.
 
-standard testing 'libpam-google-authenticator openssh-server rust-coreutils sudo sudo-rs wget' \
+# The lists of testing expire within days, so a machine that uses a snapshot must pass on its own setting for that.
+expiry="Acquire::Check-Valid-Until \"$(apt-config dump --format %v --no-empty Acquire::Check-Valid-Until | grep . || echo true)\""
+standard testing 'libpam-google-authenticator openssh-server rust-coreutils sudo sudo-rs wget' --aptopt="$expiry" \
     --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*'
 set -- x2goserver x2goserver-extensions openssh-client libencode-locale-perl libnotify-bin x11-utils xterm
 download "$@"
