@@ -64,7 +64,11 @@ impl Children {
         // Only now, since the program would inherit the mask.
         signals.thread_block()?;
         let mut reader = output.try_clone()?;
-        thread::spawn(move || io::copy(&mut reader, &mut io::stdout()));
+        thread::spawn(move || {
+            // The program must not block on a full pipe.
+            io::copy(&mut reader, &mut io::stdout())
+                .or_else(|_| io::copy(&mut reader, &mut io::sink()))
+        });
         Ok(Self {
             exits,
             output: Some(output),
