@@ -6,8 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use broker::cli::privileges;
 use broker::cli::program::block_on;
-use nix::unistd::Uid;
 use runtime::program;
 
 /// Fails unless the caller could also run this command without `x2gobrokerctl`.
@@ -27,7 +27,7 @@ pub(crate) fn ensure_allowed(program: &str, arguments: &[OsString]) -> Result<()
     let words = words.context("under sudo, all arguments must be UTF-8")?;
     let command = [&[program], &words[..]].concat().join(" ");
     ensure!(
-        Uid::effective().is_root(),
+        privileges::is_root(),
         "only root can check the rules of sudo; run \"{command}\" directly"
     );
     let question = [&["-n", "-l", "-U", &caller, "--", program], &words[..]].concat();
