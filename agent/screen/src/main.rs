@@ -49,7 +49,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use proto::SessionId;
 
-use workarounds::{defer, drawing, focus, hook, screen_saver, splash, start};
+use workarounds::{defer, drawing, focus, hook, screen_saver, start};
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
@@ -146,7 +146,7 @@ fn main() -> ExitCode {
         Options {
             remove_splash: Some(session),
             ..
-        } => splash::remove_at_first_window(&session),
+        } => startup::remove_splash_of(&session),
         Options {
             continue_animation: Some(session),
             ..

@@ -3,17 +3,20 @@
 use std::io::{self, Write as _};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::Result;
 use proto::screen::Report;
+use proto::{SessionId, SessionKind};
 use x11rb::connection::Connection as _;
 use x11rb::protocol::xproto::{
     ChangeWindowAttributesAux, ConnectionExt as _, EventMask, MapState, Window, WindowClass,
 };
 use x11rb::rust_connection::RustConnection;
 
+use crate::session_id::own_name;
 use crate::workarounds::splash::remove_splash;
-use crate::x11::root_of;
+use crate::x11::{root_of, with_display};
 
 /// Dropping it writes [`Report::Started`] if the desktop has shown a window.
 pub(super) struct StartupWatch(Receiver<Result<()>>);
@@ -34,8 +37,18 @@ impl Drop for StartupWatch {
     }
 }
 
+/// Watches the start of a desktop for a client that is no browser, only to remove x2goagent's logo.
+pub(super) fn remove_splash_of(session: &SessionId) -> Result<()> {
+    let has_logo = |user: &_| session.kind(user) == Some(SessionKind::Desktop);
+    let user = own_name().filter(has_logo);
+    match user.and_then(|user| session.display(&user)) {
+        Some(number) => with_display(format!(":{number}"), SPLASH_TIMEOUT, wait_for_window),
+        None => Ok(()),
+    }
+}
+
 /// Also removes x2goagent's logo, which would hide that window.
-pub(crate) fn wait_for_window(x: &RustConnection) -> Result<()> {
+fn wait_for_window(x: &RustConnection) -> Result<()> {
     let root = root_of(x)?;
     let events = ChangeWindowAttributesAux::new().event_mask(EventMask::SUBSTRUCTURE_NOTIFY);
     x.change_window_attributes(root, &events)?;
@@ -60,3 +73,5 @@ pub(super) fn is_visible(x: &RustConnection, window: Window) -> Result<bool> {
 
 /// Toolkits and window managers keep tiny windows for their own use.
 const MAX_HELPER_WIDTH: u16 = 10;
+/// Enough for a client to connect over a slow line. After that, the logo soon goes by itself.
+const SPLASH_TIMEOUT: Duration = Duration::from_secs(15);
