@@ -89,6 +89,9 @@ fn check_history(first: &Booted<'_>, second: &Booted<'_>, packages: &str) {
     log_in(first, "bob", "wrong");
     log_in(first, "pw-bob", "bob");
     log_in(second, "bob", "pw-bob");
+    // Setup has restarted the agent, which a broker may have seen as a second join.
+    let n_joins = |events: &str| events.matches("broker2 joined").count();
+    let n_before = n_joins(&shell(first, "x2gobrokerctl events"));
     on_all(&[first, second], |host| {
         let reinstall = format!("dpkg --install {packages}/x2gobroker-daemon_*.deb");
         shell(
@@ -100,7 +103,7 @@ fn check_history(first: &Booted<'_>, second: &Booted<'_>, packages: &str) {
         wait_for_text(first, "x2gobrokerctl explain bob 2>&1 || :", text);
     }
     let events = wait_for_text(first, "x2gobrokerctl events", "alice on broker2");
-    assert!(events.matches("broker2 joined").count() <= 1, "{events}");
+    assert!(n_joins(&events) <= n_before, "{events}");
 
     // Nothing is saved at this end, as in a power cut.
     log_in(first, "carol", "wrong");
