@@ -74,12 +74,7 @@ fn suggested_command_works(host: &Booted<'_>, break_it: &str) {
 #[ignore = "needs root and X2Go software; all"]
 fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
     let lab = up(1, 0);
-    let host = lab.boot(BROKER).unwrap();
-    shell(&host, REMOVE_TEST_FILES);
-    shell(&host, NO_RECOMMENDED_PACKAGES);
-    let legacy = [LEGACY_DAEMON, &["x2gobroker-authservice"]].concat();
-    let original = share(&lab, "original", &fetch(&legacy).unwrap());
-    shell(&host, &format!("apt-get install --yes {original}/*.deb"));
+    let host = boot_with_the_original(&lab);
     shell(&host, CONFIGURE);
     let configuration = shell(&host, CONFIGURATION);
     shell(
@@ -103,12 +98,7 @@ fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
 #[ignore = "needs root and X2Go software; all"]
 fn units_survive_if_dpkg_removes_packages_of_the_original_last() {
     let lab = up(1, 0);
-    let host = lab.boot(BROKER).unwrap();
-    shell(&host, REMOVE_TEST_FILES);
-    shell(&host, NO_RECOMMENDED_PACKAGES);
-    let legacy = [LEGACY_DAEMON, &["x2gobroker-authservice"]].concat();
-    let original = share(&lab, "original", &fetch(&legacy).unwrap());
-    shell(&host, &format!("apt-get install --yes {original}/*.deb"));
+    let host = boot_with_the_original(&lab);
     let packages = share_new(&lab);
     for package in ["common", "daemon"] {
         let file = format!("{packages}/x2gobroker-{package}_*.deb");
@@ -137,6 +127,17 @@ fn ca_of_the_first_version_moves_with_the_command_in_the_log_of_its_service() {
     shell(&host, command.lines().next().unwrap());
     let members = shell(&host, "x2gobroker-ca token --any-node; ls /etc/x2go");
     assert!(members.contains("x2gobroker-join agent@"), "{members}");
+}
+
+/// Returns a broker host with the packages of 0.0.4.3.
+fn boot_with_the_original(lab: &Lab) -> Booted<'_> {
+    let host = lab.boot(BROKER).unwrap();
+    shell(&host, REMOVE_TEST_FILES);
+    shell(&host, NO_RECOMMENDED_PACKAGES);
+    let legacy = [LEGACY_DAEMON, &["x2gobroker-authservice"]].concat();
+    let original = share(lab, "original", &fetch(&legacy).unwrap());
+    shell(&host, &format!("apt-get install --yes {original}/*.deb"));
+    host
 }
 
 fn files_have_their_owners_and_modes(host: &Booted<'_>, packages: &[&str]) {
