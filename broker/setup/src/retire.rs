@@ -24,7 +24,7 @@ pub(crate) struct RetireFacts {
     /// The HTTPS key that the configuration names.
     key: Option<PathBuf>,
     /// Further files that exist.
-    files: Vec<&'static str>,
+    files: Vec<PathBuf>,
     accounts: Option<AccountFacts>,
     /// Those in keepalived's configuration, unless it serves only the broker, and is among `units`.
     floating_addresses: Vec<String>,
@@ -42,6 +42,12 @@ impl RetireFacts {
             units.insert(0, "keepalived.service");
             floating_addresses.clear();
         }
+        // It has personal data, which only a running broker deletes in time.
+        let login_history = (config.as_ref())
+            .map_or(DEFAULT_STATE.as_ref(), |config| {
+                config.mesh.state_directory.as_path()
+            })
+            .join("history");
         let https = config.and_then(|config| config.http.https);
         Ok(Self {
             units: systemd::in_use(host, &units).await?,
@@ -57,12 +63,13 @@ impl RetireFacts {
                 PREVIOUS_FILES,
                 ADDRESS_FILE,
                 HISTORY_FILE,
-                LOGIN_HISTORY_FILE,
                 REVISIONS_FILE,
                 RECEIVED_KEYS,
                 SHARING_MARKER,
             ]
             .into_iter()
+            .map(PathBuf::from)
+            .chain([login_history])
             .filter(|file| host.exists(file))
             .collect(),
             accounts: if has_agent {
@@ -98,15 +105,16 @@ pub(crate) fn plan(facts: RetireFacts) -> Plan {
     plan.append(facts.https.plan_removal(facts.key.as_deref()));
     plan.append(facts.host_keys.plan_restoring());
     for file in facts.files {
-        plan.apply([Change::Delete(file.into())], format!("Deleted {file}\n"));
+        let done = format!("Deleted {}\n", file.display());
+        plan.apply([Change::Delete(file)], done);
     }
     let revisions = directory_of(REVISIONS_FILE.as_ref());
     plan.apply([Change::RemoveIfEmpty(revisions.into())], "");
     plan
 }
 
-/// It has personal data, which only a running broker deletes in time.
-const LOGIN_HISTORY_FILE: &str = "/var/lib/x2gobroker/history";
+/// For a host whose configuration can't be read.
+const DEFAULT_STATE: &str = "/var/lib/x2gobroker";
 /// The manual has the admin install it if keepalived serves nothing else.
 const KEEPALIVED_DROP_IN: &str = "/etc/systemd/system/keepalived.service.d/x2gobroker.conf";
 /// In the order in which they stop. The broker's last clients still need the authservice.

@@ -37,6 +37,15 @@ fn retired_broker_has_no_key_and_is_no_member() {
 }
 
 #[test]
+fn retirement_deletes_the_history_in_the_configured_state_directory() {
+    let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
+    hosts.second.run(&format!(
+        "printf '[mesh]\nstate-directory = /srv/state\n' >>etc/x2go/x2gobroker.conf
+        install -D /dev/null srv/state/history; {RETIRE}; test ! -e srv/state/history"
+    ));
+}
+
+#[test]
 fn retirement_stops_a_keepalived_that_serves_only_the_broker_and_names_another_one() {
     let drop_in = "install -D /dev/null etc/systemd/system/keepalived.service.d/x2gobroker.conf";
     for (step, keeps_running) in [(drop_in, false), (":", true)] {
