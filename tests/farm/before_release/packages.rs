@@ -102,15 +102,13 @@ fn units_survive_if_dpkg_removes_packages_of_the_original_last() {
     let packages = share_new(&lab);
     for package in ["common", "daemon"] {
         let file = format!("{packages}/x2gobroker-{package}_*.deb");
-        shell(
-            &host,
-            &format!("dpkg --install --auto-deconfigure --force-confold {file}"),
-        );
+        shell(&host, &format!("dpkg --unpack --auto-deconfigure {file}"));
     }
-    shell(
-        &host,
-        "test -f /usr/lib/systemd/system/x2gobroker-authservice.service",
-    );
+    let unit = "/usr/lib/systemd/system/x2gobroker-authservice.service";
+    // dpkg has deleted our file with the other package.
+    shell(&host, &format!("test ! -e {unit}"));
+    shell(&host, "dpkg --configure --pending --force-confold");
+    shell(&host, &format!("test -f {unit}"));
     shell(&host, "systemctl is-active x2gobroker-authservice");
 }
 
