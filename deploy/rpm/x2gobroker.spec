@@ -268,5 +268,5 @@ done
 %license /usr/share/licenses/x2gobroker-ca
 
 %changelog
-* Sun Jan 03 2027 x2gobroker as a mesh - %{version}-%{release}
+* Tue Jan 05 2027 x2gobroker as a mesh - %{version}-%{release}
 - See /usr/share/doc/x2gobroker-common/docs/upgrading.md.
