@@ -25,7 +25,9 @@ type Hosts<'a> = BTreeMap<HostName, Booted<'a>>;
 fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
     let lab = up(2, 3);
     let hosts = farm(&lab);
-    let mut failures = vec![until_healthy(&hosts)];
+    // Each later wait would last until its limit, too.
+    assert_eq!(until_healthy(&hosts), "");
+    let mut failures = Vec::new();
     for faults in FAULTS {
         for fault in faults {
             println!("{}: {}", fault.on, fault.name);
@@ -65,6 +67,9 @@ fn farm(lab: &Lab) -> Hosts<'_> {
     let join = join_command(&hosts[&B1], "--role operator --any-node --uses 2");
     for observer in OBSERVERS {
         shell(&hosts[&observer], &join);
+    }
+    for server in [S1, S2, S3] {
+        run(&hosts[&server], NAME_OPERATORS_ON_SERVER);
     }
     for broker in [B1, B2] {
         run(&hosts[&broker], NAME_OPERATORS);
@@ -257,6 +262,11 @@ const NAME_OPERATORS: &str = "
     groupadd wardens
     printf '\\n[operators]\\ngroup = wardens\\n' >>$settings
     systemctl restart x2gobroker-daemon";
+
+const NAME_OPERATORS_ON_SERVER: &str = r#"
+    groupadd wardens
+    sed -i '1i operators = "wardens"' /etc/x2go/x2gobroker-agentd.toml
+    systemctl restart x2gobroker-agentd"#;
 
 const LOG_IN_WITH_KEYS: &str = "
     sed -i 's/^usebrokerpass=.*/broker-session-autologin=true/' $profiles

@@ -3,7 +3,7 @@
 use tests::lab::HostName;
 use tests::wait::{Progress, wait_until};
 
-use super::{CONTROLLER, REMEDY, create_domain};
+use super::{CONTROLLER, REMEDY, USE_KEYS, create_domain};
 use crate::browser_desktop::user::User;
 use crate::packaged_hosts::{boot, install, shell, start_x2goserver, system, up, wait_until_ready};
 use crate::versions::share_new;
@@ -25,6 +25,8 @@ fn directory_user_without_a_home_gets_a_desktop_in_a_browser() {
     let allow = format!("echo '{REMEDY}' >>/etc/sssd/sssd.conf; systemctl restart sssd");
     shell(host, &allow);
     shell(host, ENABLE_BROWSERS);
+    // This sshd takes no passwords, so doctor would name X2Go Client's logins.
+    shell(host, USE_KEYS);
     wait_until_ready(host, "broker1");
     wait_until(|| Progress::retry(host.exec(&["sh", "-c", "x2gobrokerctl doctor >&2"])));
 
