@@ -99,6 +99,8 @@ fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
 fn units_survive_if_dpkg_removes_packages_of_the_original_last() {
     let lab = up(1, 0);
     let host = boot_with_the_original(&lab);
+    // With these two, dpkg would overlook the conflict with x2gobroker-authservice, and keep it.
+    shell(&host, "dpkg --remove x2gobroker-daemon x2gobroker");
     let packages = share_new(&lab);
     for package in ["common", "daemon"] {
         let file = format!("{packages}/x2gobroker-{package}_*.deb");
