@@ -171,7 +171,9 @@ fn java_libreoffice_and_the_entries_of_a_menu_work_in_a_browser() {
         "visit('{PAGE}'), click('Writer'), wait(lambda: 'Writer' in windows(), 'Writer', 180)"
     ));
     user.does("js('document.querySelector(`#leave`).click()'), devices.see_in_list('Suspended')");
-    user.does("click('Calc'), see('It may have opened in your other session, “Writer”.')");
+    // LibreOffice loads before it looks for its other process, so this takes as long as a start.
+    user.does("click('Calc'), wait(lambda: 'no window' in text(), 'the end of Calc', 180)");
+    user.does("see('It may have opened in your other session, “Writer”.')");
     user.picture("handover");
     user.does("click('Open Writer'), wait(lambda: 'Calc' in windows(), 'Calc')");
 }
