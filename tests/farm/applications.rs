@@ -245,6 +245,7 @@ pub(crate) fn use_kdrive(host: &Host<'_>, user: &User<'_>) {
             "False"
         );
 
+        user.allow_clipboard();
         in_session("echo copied | xclip -selection clipboard >/dev/null 2>&1");
         user.does("click_desktop(50, 50), press('a', 'Return')");
         wait_for(host, "cat /home/alice/typed", |typed| typed == "äpasted\na");

@@ -52,6 +52,7 @@ fn gnome_runs_opengl_and_is_resumed_in_a_browser() {
     );
     user.does("copy('мир\\n'), press('adiaeresis', 'EuroSign', 'shift+Insert')");
     wait_until_typed("ä€мир");
+    user.allow_clipboard();
     host.shell(&in_session(
         "echo copied | xclip -selection clipboard >/dev/null 2>&1",
     ));

@@ -89,6 +89,7 @@ fn what_is_typed_arrives_from_each_platform_and_after_interruptions() {
     assert_eq!(n_connections(), before);
     user.does("devices.choose('layout', 'us')");
 
+    user.allow_clipboard();
     in_session(
         &site,
         "echo older | xclip -selection clipboard >/dev/null 2>&1",

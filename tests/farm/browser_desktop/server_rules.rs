@@ -40,6 +40,7 @@ fn browser_follows_the_umask_and_the_clipboard_rule_of_the_server() {
                 user.does("js('return !document.querySelector(`#clipboard`).readOnly')");
 
             user.does("copy('local')");
+            user.allow_clipboard();
             in_session(
                 &site,
                 &format!("printf 'out {name}' | xclip -selection clipboard >/dev/null 2>&1"),

@@ -56,6 +56,15 @@ impl<'a> User<'a> {
         }
     }
 
+    /// For copies that a script makes in the session. Chromium asks for this permission if the last key or click was more
+    /// than five seconds ago, and its question takes the keyboard.
+    pub(crate) fn allow_clipboard(&self) {
+        self.does(
+            "browser.driver.execute_cdp_cmd('Browser.setPermission', \
+            {'permission': {'name': 'clipboard-read'}, 'setting': 'granted'})",
+        );
+    }
+
     /// Like [`Self::picture`], and once more at the width of a phone.
     pub(crate) fn pictures(&self, name: &str) {
         if std::env::var_os("X2GOBROKER_PICTURES").is_some() {
