@@ -3,6 +3,7 @@
 Arguments: the address of the broker, a folder, and the names of files in it. The first one also exists on the server."""
 
 import importlib
+import json
 import os
 import sys
 import time
@@ -13,6 +14,8 @@ import gi
 TIMEOUT = 120
 # Safari has these from version 26.
 STORAGE_FEATURES = ("StorageAPI", "FileSystem", "AccessHandle", "FileSystemWritableStream")
+RESULT = "$('#transfers .done, #transfers .problem')"
+PROGRESS = "$('#transfers').innerText"
 N_STORED = "(await Array.fromAsync((await navigator.storage.getDirectory()).keys())).length"
 
 os.environ.update(LC_ALL="C.UTF-8", WEBKIT_DISABLE_COMPOSITING_MODE="1", NO_AT_BRIDGE="1")
@@ -57,7 +60,10 @@ def click(label: str) -> None:
 
 
 def expect_result(expected: str) -> None:
-    until("$('#transfers .done, #transfers .problem')")
+    """Waits for as long as the transfer makes progress."""
+    while js(f"Boolean({RESULT})") != "true":
+        shown = json.dumps(js(PROGRESS))
+        until(f"{RESULT} || {PROGRESS} != {shown}")
     result = js("$('#transfers').innerText")
     assert expected in result, result
     js("$('#transfers').replaceChildren()")
