@@ -5,6 +5,9 @@
 pub use crate::ini::KeyDoc;
 use crate::ini::key;
 
+/// The default of `state-directory`.
+pub const DEFAULT_STATE_DIRECTORY: &str = "/var/lib/x2gobroker";
+
 /// The sections of `x2gobroker.conf` with their keys. A name in capitals stands for any key.
 pub const SECTIONS: &[(&str, &[KeyDoc])] = &[
     ("global", GLOBAL),
@@ -170,7 +173,7 @@ const MESH: &[KeyDoc] = &[
     key("seeds", "list of hosts", "", "Other brokers of the farm, in addition to those that the CA lists and those that this broker has seen. Needed only if this host's certificate was copied by hand, or if brokers use another port or are behind NAT."),
     key("max-server-cores", "number", "512", "Number of CPU cores in the largest X2Go server. Higher values reported by an agent are capped at this number. Unless you change this key, the largest server counts like the second largest for its share of a burst of logins."),
     key("max-server-memory", "GB", "8000", "Memory size of the largest X2Go server. Higher values reported by an agent are capped at this size. The rule for shares is the same as for max-server-cores."),
-    key("state-directory", "path", "/var/lib/x2gobroker", "Directory for persistent state."),
+    key("state-directory", "path", DEFAULT_STATE_DIRECTORY, "Directory for persistent state."),
     key("gossip", "lan or local", "lan", "Gossip timing. Use local only for tests on a single machine."),
 ];
 

@@ -1,9 +1,11 @@
 //! The broker's part of `x2gobroker-retire`. The site's configuration stays, but not the secrets that brokers share.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::Result;
 use broker::config::{REVISIONS_FILE, keepalived};
+use broker::config_keys::DEFAULT_STATE_DIRECTORY;
 use logins::sign_on::SETTINGS_FILE;
 use provision::systemd::{self, BROKER_UNIT, UnitAction};
 use provision::{AGENT_PROGRAM, Change, Host, Plan};
@@ -42,12 +44,12 @@ impl RetireFacts {
             units.insert(0, "keepalived.service");
             floating_addresses.clear();
         }
-        // It has personal data, which only a running broker deletes in time.
-        let login_history = (config.as_ref())
-            .map_or(DEFAULT_STATE.as_ref(), |config| {
-                config.mesh.state_directory.as_path()
-            })
-            .join("history");
+        // They have personal data, which only a running broker deletes in time.
+        let login_histories: BTreeSet<_> = (config.iter())
+            .map(|config| config.mesh.state_directory.as_path())
+            .chain([DEFAULT_STATE_DIRECTORY.as_ref()])
+            .map(|directory| directory.join("history"))
+            .collect();
         let https = config.and_then(|config| config.http.https);
         Ok(Self {
             units: systemd::in_use(host, &units).await?,
@@ -69,7 +71,7 @@ impl RetireFacts {
             ]
             .into_iter()
             .map(PathBuf::from)
-            .chain([login_history])
+            .chain(login_histories)
             .filter(|file| host.exists(file))
             .collect(),
             accounts: if has_agent {
@@ -113,8 +115,6 @@ pub(crate) fn plan(facts: RetireFacts) -> Plan {
     plan
 }
 
-/// For a host whose configuration can't be read.
-const DEFAULT_STATE: &str = "/var/lib/x2gobroker";
 /// The manual has the admin install it if keepalived serves nothing else.
 const KEEPALIVED_DROP_IN: &str = "/etc/systemd/system/keepalived.service.d/x2gobroker.conf";
 /// In the order in which they stop. The broker's last clients still need the authservice.

@@ -37,11 +37,12 @@ fn retired_broker_has_no_key_and_is_no_member() {
 }
 
 #[test]
-fn retirement_deletes_the_history_in_the_configured_state_directory() {
+fn retirement_deletes_the_history_in_the_configured_and_the_default_state_directory() {
     let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
     hosts.second.run(&format!(
         "printf '[mesh]\nstate-directory = /srv/state\n' >>etc/x2go/x2gobroker.conf
-        install -D /dev/null srv/state/history; {RETIRE}; test ! -e srv/state/history"
+        install -D /dev/null srv/state/history; install -D /dev/null var/lib/x2gobroker/history
+        {RETIRE}; test ! -e srv/state/history; test ! -e var/lib/x2gobroker/history"
     ));
 }
 
