@@ -146,7 +146,10 @@ impl Usage {
     /// Returns the part of the free capacity that young sessions will take. If servers get a burst of logins in equal parts
     /// of their free capacity, all have room for it as long as the farm has, however large the sessions turn out to be.
     pub(super) fn part_of_free(&self) -> f64 {
-        self.young / (self.capacity - self.settled).max(LEAST_FREE * self.capacity)
+        // Otherwise all full servers would get equal parts of a burst, however overloaded some of them are.
+        let overload = (self.settled / self.capacity).max(1.0);
+        let least_free = LEAST_FREE * self.capacity / overload.powi(2);
+        self.young / (self.capacity - self.settled).max(least_free)
     }
 
     #[expect(

@@ -151,7 +151,7 @@ mod tests {
         members[0].placed = 9;
         members[2].state = sized(16, 20.0);
         members[3].state.load.as_mut().unwrap().memory_used_mb = 65_000;
-        expect!["on s1, number 2 of 4 candidates: load 0.25 (cpu 0.07, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 70; next best s0 0.18 (over its share), s2 3.26 (short of cores), s3 4.42 (short of memory)"].assert_eq(&text(&members, 0));
+        expect!["on s1, number 2 of 4 candidates: load 0.25 (cpu 0.07, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 70; next best s0 0.18 (over its share), s2 4.39 (short of cores), s3 4.42 (short of memory)"].assert_eq(&text(&members, 0));
     }
 
     #[test]

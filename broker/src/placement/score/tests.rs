@@ -153,6 +153,27 @@ fn growth_is_equal_if_young_sessions_are_in_proportion_to_free_memory() {
 }
 
 #[test]
+fn burst_on_a_full_farm_avoids_the_most_overloaded_server() {
+    // The cores that the work on two servers with 16 cores needs, and how many of 30 logins the second one may get.
+    for (demand, allowed) in [
+        ([17.0, 17.0], 15..=15),
+        ([16.0, 32.0], 0..=6),
+        ([17.0, 64.0], 0..=2),
+    ] {
+        let mut states = demand.map(|cores| NodeState {
+            demand: None,
+            ..sized(16, cores)
+        });
+        for _ in 0..30 {
+            let by_score = |a: &&mut NodeState, b: &&mut NodeState| score_of(a).order(&score_of(b));
+            states.iter_mut().min_by(by_score).unwrap().counts.reserved += 1;
+        }
+        let n_logins = states[1].counts.reserved;
+        assert!(allowed.contains(&n_logins), "{demand:?}: {n_logins}");
+    }
+}
+
+#[test]
 fn load_combines_all_parts() {
     for (cpu, memory) in [(0.3, 0.5), (0.5, 0.3)] {
         let score = Score {
