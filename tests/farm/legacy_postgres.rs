@@ -52,6 +52,7 @@ fn sessions_in_a_shared_database_are_offered_only_on_their_own_reachable_server(
     let lab = setup.hosts();
     for server in [BUSY, IDLE] {
         lab.install_legacy_agent(server, &packages).unwrap();
+        hide_load_of_machine(&lab, server);
     }
     lab.authorise_broker(BROKER, &[BUSY, IDLE]).unwrap();
     let farm = LabSite::start(lab, setup);
@@ -100,6 +101,13 @@ fn sessions_in_a_shared_database_are_offered_only_on_their_own_reachable_server(
         let other = caller.select(BROKER, "bob", "farm");
         assert_eq!(other.server().unwrap(), "s2");
     }
+}
+
+/// All hosts share one kernel, whose load would outweigh their sessions.
+fn hide_load_of_machine(lab: &Lab, server: HostName) {
+    let script =
+        "echo '0.01 0.01 0.01 1/1 1' >/run/loadavg && mount --bind /run/loadavg /proc/loadavg";
+    lab.exec(server, "root", &["sh", "-c", script]).unwrap();
 }
 
 /// Runs the legacy agent of a server as the broker's account, and returns its output.
