@@ -33,7 +33,9 @@ pub(super) fn server_of(shape: Shape) -> HostName {
 
 pub(super) fn profile(shape: Shape) -> String {
     let server = server_of(shape);
-    format!("[office]\nhost={server}\ncommand=/usr/local/bin/desk\nrootless=false\n")
+    format!(
+        "[office]\nhost={server}\ncommand=/usr/local/bin/desk\nrootless=false\nbroker-session-autologin=true\n"
+    )
 }
 
 /// Lets that server be cut off together with the schedule's last one, so that it bridges no partition.
