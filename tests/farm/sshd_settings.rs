@@ -1,5 +1,6 @@
 //! `x2gobroker-agentd --set-up-sshd` and the checks of sshd, with a real sshd and its settings.
 
+use proto::sshd::SshdSettings;
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, Plan, SERVICE, System};
 
 use tests::wait::{Progress, wait_until};
@@ -215,6 +216,26 @@ fn previous_settings_return_if_sshd_fails_with_the_new_ones() {
     log_in(lab).unwrap();
     fails_with("sshd runs with its previous settings");
     run(server, "systemctl is-active ssh.socket");
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn broker_learns_the_port_on_which_systemd_listens_for_sshd() {
+    let lab = &lab_with_key();
+    install_units(lab, SERVER);
+    let host = &lab.boot(SERVER).unwrap();
+    run(host, START);
+    run(
+        host,
+        "mkdir /etc/systemd/system/ssh.socket.d
+        printf '[Socket]\nListenStream=\nListenStream=2222\n' >/etc/systemd/system/ssh.socket.d/port.conf
+        systemctl daemon-reload",
+    );
+    let save = "systemctl start x2gobroker-daemon-sshd; cat /run/x2gobroker-daemon-sshd/rules";
+    let saved_ports = || Vec::from_iter(SshdSettings::parse(&run(host, save)).ports());
+    assert_eq!(saved_ports(), [22]);
+    run(host, USE_SOCKET);
+    assert_eq!(saved_ports(), [22, 2222]);
 }
 
 #[test]

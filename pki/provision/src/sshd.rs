@@ -43,6 +43,14 @@ pub async fn find_unit(host: &Host) -> Option<(&'static str, UnitState)> {
     None
 }
 
+/// Returns the addresses on which systemd listens for sshd. sshd's own settings do not have them.
+pub async fn socket_addresses(host: &Host) -> Vec<SocketAddr> {
+    match UnitState::read(host, SOCKET).await {
+        Ok(socket) if socket.is_active() => socket.listen_addresses(),
+        _ => Vec::new(),
+    }
+}
+
 /// The state of sshd before a reload, and how to tell that it is back.
 pub(crate) struct SshdReload {
     host: Host,
@@ -73,11 +81,7 @@ impl SshdReload {
             return Ok(None);
         }
         if socket.is_active() {
-            addresses = socket
-                .values("Listen")
-                .flat_map(str::split_whitespace)
-                .flat_map(str::parse)
-                .collect();
+            addresses = socket.listen_addresses();
         } else if !addresses.is_empty() {
             addresses.retain(|address| TcpListener::bind((address.ip(), 0)).is_ok());
             ensure!(

@@ -1,5 +1,7 @@
 //! All calls of `systemctl`. Other modules can only ask; the executor also acts.
 
+use std::net::SocketAddr;
+
 use anyhow::{Result, anyhow};
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +56,12 @@ impl UnitState {
 
     pub fn active_state(&self) -> &str {
         self.values("ActiveState").next().unwrap_or_default()
+    }
+
+    /// Returns the network addresses of a socket unit.
+    pub(crate) fn listen_addresses(&self) -> Vec<SocketAddr> {
+        let words = self.values("Listen").flat_map(str::split_whitespace);
+        words.flat_map(str::parse).collect()
     }
 
     pub(crate) fn has(&self, property: &str, wanted: &[&str]) -> bool {
