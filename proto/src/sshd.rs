@@ -124,7 +124,9 @@ fn matches(pattern: &str, name: &str) -> bool {
 }
 
 fn split_line(line: &str) -> Option<(&str, &str)> {
-    let (keyword, value) = line.trim_start().split_once(SEPARATORS)?;
+    // sshd also skips an equals sign before the keyword.
+    let line = line.trim_start_matches(|c: char| c.is_whitespace() || c == '=');
+    let (keyword, value) = line.split_once(SEPARATORS)?;
     Some((keyword, value.trim_start_matches(SEPARATORS)))
 }
 
@@ -243,6 +245,7 @@ mod tests {
             ("HostKey /a", Some("/a")),
             ("\thostkey\t/a", Some("/a")),
             ("HOSTKEY = /a", Some("/a")),
+            (" =HostKey /a", Some("/a")),
             ("#HostKey /a", None),
             ("HostKeyAgent /a", None),
             ("HostKey", None),
