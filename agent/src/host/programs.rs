@@ -50,7 +50,7 @@ fn installed_command(
 }
 
 /// Returns a command with the program that x2goserver would start for a word such as `TERMINAL`. None if it is no single
-/// application.
+/// application, or if x2goruncommand must start it itself.
 pub fn application_command(command: &str) -> Option<String> {
     let command = command.replace(SPACE, " ");
     let word = command.split_whitespace().next()?;
@@ -58,6 +58,10 @@ pub fn application_command(command: &str) -> Option<String> {
     if word == SessionKind::PUBLISHED
         || desktops.any(|desktop| [desktop.name, desktop.command].contains(&word))
     {
+        return None;
+    }
+    // x2goruncommand recognises this program by its name, and adds options for sound and shared folders.
+    if Path::new(word).ends_with("rdesktop") {
         return None;
     }
     let choices = GENERIC_APPLICATIONS.iter().find(|(name, _)| *name == word);
@@ -204,6 +208,14 @@ mod tests {
                 "{command}"
             );
         }
+    }
+
+    #[test]
+    fn rdesktop_is_left_to_x2goruncommand() {
+        for command in ["rdesktop -f windows", "/usr/bin/rdesktop windows"] {
+            assert_eq!(application_command(command), None, "{command}");
+        }
+        assert!(application_command("my-rdesktop").is_some());
     }
 
     #[test]
