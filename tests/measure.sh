@@ -8,7 +8,7 @@ shift
 arguments=" $* "
 [[ $arguments != *" --list "* ]] || exec "$@"
 # Without nextest, a whole test program is measured.
-[[ $arguments =~ --exact\ ([^ ]+) || $arguments =~ /deps/([^ ]+) ]]
+[[ $arguments =~ --exact\ ([^ ]+) || $arguments =~ /out/([^ ]+) ]]
 name="${CARGO_PKG_NAME-} ${BASH_REMATCH[1]}${X2GOBROKER_SWAP_SYSTEMS+ swapped}"
 
 # Nobody waits for the services of a test host, so only a control group has their CPU time. In its namespace, the groups

@@ -15,7 +15,7 @@ jobs:
     # The tests need root, namespaces, and a C library no newer than Debian 12's.
     container:
       # A newer Rust brings new lints, which are errors here. Change scheduled.yml with it.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

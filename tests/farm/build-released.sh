@@ -12,7 +12,7 @@ cd "$source" || exit
 # Most dependencies are the same as in this version. Our own crates are compiled again, because their files are newer.
 programs=target/debug
 mkdir -p "$programs"
-(cd "$1/../debug" && cp --archive --parents .fingerprint build deps/lib* "$source/$programs")
+cp --archive "$1/../debug/build" "$programs"
 tar --extract --touch --file "$source.tar"
 export CARGO_TARGET_DIR=target CARGO_INCREMENTAL=0 X2GOBROKER_COMMIT="$commit"
 cargo build --quiet --locked --workspace --bins

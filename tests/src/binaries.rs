@@ -77,11 +77,13 @@ fn build(selection: &[&str]) -> anyhow::Result<PathBuf> {
 pub fn own_folder() -> anyhow::Result<PathBuf> {
     let program = std::env::current_exe().context("finding the running program")?;
     let folder = program.parent().context("the program path has no parent")?;
-    // Tests, benches and examples are one folder deeper than programs.
-    if folder.ends_with("deps") || folder.ends_with("examples") {
-        return Ok(folder.parent().unwrap_or(folder).to_owned());
-    }
-    Ok(folder.to_owned())
+    // Tests and benches are in build/PACKAGE/HASH/out.
+    let depth = match folder.file_name().and_then(|name| name.to_str()) {
+        Some("out") => 4,
+        Some("examples") => 1,
+        _ => 0,
+    };
+    Ok(folder.ancestors().nth(depth).unwrap_or(folder).to_owned())
 }
 
 /// Returns a command for the cargo that runs the tests.
@@ -116,4 +118,13 @@ fn is_crate_variable(name: &str) -> bool {
 fn workspace() -> &'static Path {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn own_folder_is_that_of_the_profile() {
+        let folder = super::own_folder().unwrap();
+        assert!(folder.join(".cargo-lock").exists(), "{}", folder.display());
+    }
 }

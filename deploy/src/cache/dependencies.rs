@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 
 use super::{Cache, Key, lock, rename, report};
 use crate::cargo::programs;
-use crate::steps::{empty_folder, root};
+use crate::steps::root;
 
 /// Fills a new build folder. One in which cargo has compiled more than this program stays as it is.
 pub(crate) fn restore(cache: &Cache) {
@@ -25,23 +25,15 @@ pub(super) fn restore_in(cache: &Cache, workspace: &Path, build: &Path) -> Resul
     let _lock = lock(&build.join(CARGO_LOCK))?;
     let lock_file = read(&workspace.join("Cargo.lock"))?;
     let own = own_packages(&lock_file);
-    let is_in_use = units(build)?
+    let is_in_use = compiled_packages(build)?
         .iter()
-        .any(|(package, _)| package != env!("CARGO_PKG_NAME") && own.contains(package.as_str()));
+        .any(|package| package != env!("CARGO_PKG_NAME") && own.contains(package.as_str()));
     let staging = build.join("dependencies.staging");
     if is_in_use || !cache.restore(&key(workspace)?, &staging) {
         return Ok(());
     }
-    // Cargo trusts no file without its fingerprint. Those go first and come last, in case of an interruption.
-    let old = staging.join("old");
-    empty_folder(&old)?;
-    for folder in FOLDERS {
-        rename(&build.join(folder), &old.join(folder))?;
-    }
-    for folder in FOLDERS.iter().rev() {
-        fs::create_dir_all(staging.join(folder))?;
-        rename(&staging.join(folder), &build.join(folder))?;
-    }
+    rename(&build.join(PACKAGES), &staging.join("old"))?;
+    rename(&staging.join(PACKAGES), &build.join(PACKAGES))?;
     fs::remove_dir_all(&staging).with_context(|| format!("can't remove {}", staging.display()))
 }
 
@@ -53,21 +45,11 @@ pub(super) fn save_from(cache: &Cache, workspace: &Path, build: &Path) -> Result
     let _lock = lock(&build.join(CARGO_LOCK))?;
     let lock_file = read(&workspace.join("Cargo.lock"))?;
     let (external, own) = (external_packages(&lock_file), own_packages(&lock_file));
-    let hashes: BTreeSet<String> = units(build)?
+    let paths: Vec<String> = compiled_packages(build)?
         .into_iter()
-        .filter(|(package, _)| {
-            external.contains(package.as_str()) && !own.contains(package.as_str())
-        })
-        .map(|(_, hash)| hash)
+        .filter(|package| external.contains(package.as_str()) && !own.contains(package.as_str()))
+        .map(|package| format!("{PACKAGES}/{package}"))
         .collect();
-    let mut paths = Vec::new();
-    for folder in FOLDERS {
-        for name in file_names(&build.join(folder))? {
-            if split_name(&name).is_some_and(|(_, hash)| hashes.contains(hash)) {
-                paths.push(format!("{folder}/{name}"));
-            }
-        }
-    }
     cache.save(&key, build, &paths);
     Ok(())
 }
@@ -92,20 +74,6 @@ pub(super) fn key(workspace: &Path) -> Result<Key> {
     Ok(Key::new("dependencies", &recipe))
 }
 
-/// Returns the package and the hash of everything that cargo has compiled.
-fn units(build: &Path) -> Result<Vec<(String, String)>> {
-    let names = file_names(&build.join(FINGERPRINTS))?;
-    let units = names.iter().filter_map(|name| split_name(name));
-    Ok(units
-        .map(|(package, hash)| (package.to_owned(), hash.to_owned()))
-        .collect())
-}
-
-/// Splits `NAME-HASH.EXTENSIONS`.
-fn split_name(file_name: &str) -> Option<(&str, &str)> {
-    file_name.split('.').next()?.rsplit_once('-')
-}
-
 /// Only packages from a registry have a checksum, and so can't change.
 fn external_packages(lock_file: &str) -> BTreeSet<&str> {
     package_names(lock_file, |table| table.contains("\nchecksum = "))
@@ -123,8 +91,10 @@ fn package_names(lock_file: &str, select: fn(&str) -> bool) -> BTreeSet<&str> {
         .collect()
 }
 
-fn file_names(folder: &Path) -> Result<Vec<String>> {
-    let files = fs::read_dir(folder).with_context(|| format!("can't read {}", folder.display()))?;
+fn compiled_packages(build: &Path) -> Result<Vec<String>> {
+    let folder = build.join(PACKAGES);
+    let files =
+        fs::read_dir(&folder).with_context(|| format!("can't read {}", folder.display()))?;
     let names = files.flatten().map(|file| file.file_name().into_string());
     Ok(names.flatten().collect())
 }
@@ -135,5 +105,5 @@ fn read(file: &Path) -> Result<String> {
 
 /// Cargo locks this file while it builds.
 const CARGO_LOCK: &str = ".cargo-lock";
-const FINGERPRINTS: &str = ".fingerprint";
-const FOLDERS: [&str; 3] = [FINGERPRINTS, "build", "deps"];
+/// It has a folder for each package, with all that cargo has compiled of it.
+const PACKAGES: &str = "build";

@@ -277,9 +277,7 @@ fn new_clone_compiles_its_own_crates_and_no_dependency() {
     fs::remove_dir_all(first).unwrap();
 
     let build = second.join("target/debug");
-    for folder in [".fingerprint", "build", "deps"] {
-        fs::create_dir_all(build.join(folder)).unwrap();
-    }
+    fs::create_dir_all(build.join("build")).unwrap();
     // The second time, the folder is in use, and must keep what it has.
     for n_compiled in [1, 0] {
         dependencies::restore_in(&machine.cache, &second, &build).unwrap();
