@@ -1,5 +1,5 @@
 # Creates the root folder $1, in which releases are built, unless this script has created it before.
-# It is a Debian 12 with the tools for both kinds of packages, and compilers for glibc 2.28 in /opt/toolchain.
+# It is a Debian 12 with the tools for both kinds of packages, and C compilers for glibc 2.28 in /opt/toolchain.
 
 system=$1
 if cmp -s "$0" "$system/recipe"; then exit; fi
@@ -16,7 +16,7 @@ unshare --mount mmdebstrap --quiet --variant=apt --architectures=amd64,arm64 --i
 toolchain=$system.new/opt/toolchain
 MAMBA_ROOT_PREFIX=$system.new/tmp/mamba micromamba create --quiet --yes --channel conda-forge --override-channels \
     --prefix "$toolchain" --relocate-prefix /opt/toolchain \
-    rust==1.94.0 rust-std-aarch64-unknown-linux-gnu==1.94.0 cargo-deny==0.19.0 \
+    cargo-deny==0.19.0 \
     gcc_impl_linux-64==14.3.0 binutils_impl_linux-64==2.46.1 sysroot_linux-64==2.28 \
     gcc_impl_linux-aarch64==14.3.0 binutils_impl_linux-aarch64==2.45.1 sysroot_linux-aarch64==2.28
 rm -rf "$system.new/tmp/mamba"

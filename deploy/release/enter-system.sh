@@ -13,5 +13,5 @@ exec unshare --mount --net --uts --propagation private sh -ec '
     mount -t tmpfs tmp "$system/tmp"
     umask 022
     exec chroot "$system" env --ignore-environment --chdir=/build HOME=/tmp LC_ALL=C.UTF-8 TZ=UTC \
-        PATH=/usr/sbin:/usr/bin:/opt/toolchain/bin "$@"
+        PATH=/usr/sbin:/usr/bin:/opt/toolchain/bin:/opt/rust/bin "$@"
 ' enter "$@"

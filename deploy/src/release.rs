@@ -11,7 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cargo::{cargo, programs, without_crate_variables};
+use crate::cargo::{cargo, programs};
 use crate::package::{Format, fetch_novnc, materials, program_names, write_licences};
 use crate::repository::{Signer, Signing};
 use crate::steps::{empty_folder, root, run, say};
@@ -27,6 +27,9 @@ pub(crate) struct Options {
     /// Leave out checks, for example to compare the bytes of a published release.
     #[arg(long, value_name = "CHECK", value_delimiter = ',')]
     skip: Vec<Check>,
+    /// Build packages only for x86-64.
+    #[arg(long)]
+    without_arm64: bool,
     /// Go on with the tests, using the packages of the last run. Use it while you correct tests.
     ///
     /// This gives no release. For that, run the command again without this option.
@@ -39,7 +42,8 @@ pub(crate) struct Options {
 enum Check {
     /// Known vulnerabilities of the dependencies. This downloads the RustSec database from GitHub.
     Advisories,
-    /// Whether the oldest supported version of Rust builds the programs.
+    /// Accepted, but without effect: the oldest supported Rust builds the release itself.
+    #[value(hide = true)]
     OldestRust,
     /// All tests, which take hours.
     Tests,
@@ -57,7 +61,13 @@ pub(crate) fn release(options: &Options) -> Result<()> {
     }
     let signing = options.signing.as_ref();
     let signer = signing.context("a release needs --key and --url")?.read()?;
+    let cpus: &[&str] = if options.without_arm64 {
+        &[X86_64]
+    } else {
+        &[X86_64, ARM64]
+    };
     build.create_system()?;
+    build.copy_rust(cpus)?;
     build.check_dependencies("licenses")?;
     if !options.skip.contains(&Check::Advisories) {
         build.check_dependencies("advisories")?;
@@ -69,19 +79,16 @@ pub(crate) fn release(options: &Options) -> Result<()> {
     build.sign(&signer)?;
     empty_folder(&repository)?;
 
-    for cpu in CPUS {
+    for cpu in cpus {
         build.compile_and_package(cpu)?;
     }
-    build.describe(&repository)?;
+    build.describe(&repository, cpus)?;
     build.sign(&signer)?;
     let mut lint = build.shell();
     run(
         "checks of the packages",
         lint.args(["-e", "source/deploy/release/check-packages.sh", REPOSITORY]),
     )?;
-    if !options.skip.contains(&Check::OldestRust) {
-        build.compile_with_oldest_rust()?;
-    }
     if !options.skip.contains(&Check::Tests) {
         build
             .test(build.passed(&build.commit)?)
@@ -94,8 +101,11 @@ pub(crate) fn release(options: &Options) -> Result<()> {
     fs::rename(&repository, &release)
         .with_context(|| format!("can't create {}", release.display()))?;
     say(&format!("The release is in {}", release.display()));
-    for check in &options.skip {
+    for check in options.skip.iter().filter(|it| **it != Check::OldestRust) {
         say(&format!("NOT CHECKED: {check:?}"));
+    }
+    if options.without_arm64 {
+        say("NOT BUILT: packages for arm64");
     }
     Ok(())
 }
@@ -109,7 +119,7 @@ fn check_machine() -> Result<()> {
         std::env::consts::ARCH == "x86_64",
         "the compilers for releases run only on x86-64"
     );
-    for program in ["mmdebstrap", "micromamba"] {
+    for program in ["mmdebstrap", "micromamba", "rustup"] {
         ensure!(
             machine::has_program(program),
             "{program} is missing; install it"
@@ -179,6 +189,13 @@ impl Build {
         let mut create = Command::new("sh");
         create.args(["-e", "deploy/release/create-system.sh"]);
         run("system for releases", create.arg(self.system()))
+    }
+
+    fn copy_rust(&self, cpus: &[&str]) -> Result<()> {
+        let mut copy = Command::new("sh");
+        copy.args(["-e", "deploy/release/copy-rust.sh"]);
+        copy.arg(self.system()).arg(RUST).args(cpus);
+        run(&format!("Rust {RUST}"), &copy)
     }
 
     /// Runs a check of cargo-deny. Not in the system, because it needs the network.
@@ -263,15 +280,6 @@ impl Build {
         Ok(())
     }
 
-    /// Checks that the programs compile with the `rust-version` of the workspace.
-    fn compile_with_oldest_rust(&self) -> Result<()> {
-        let version = env!("CARGO_PKG_RUST_VERSION");
-        let mut compile = without_crate_variables(Command::new("sh"));
-        compile.args(["-e", "deploy/release/oldest-rust.sh", version]);
-        compile.arg(self.dist.join(format!("rust-{version}")));
-        run(&format!("programs with Rust {version}"), &compile)
-    }
-
     fn test(&self, passed: Passed) -> Result<()> {
         let repository = self.folder().join(REPOSITORY);
         ensure!(
@@ -288,18 +296,18 @@ impl Build {
     }
 
     /// Adds the sources, also as a Debian package, the bill of materials, and the licences of the dependencies.
-    fn describe(&self, repository: &Path) -> Result<()> {
-        let crates = materials::shipped_crates(&CPUS)?;
+    fn describe(&self, repository: &Path, cpus: &[&str]) -> Result<()> {
+        let crates = materials::shipped_crates(cpus)?;
         let write = |name: &str, text: String| {
             fs::write(repository.join(name), text).with_context(|| format!("can't write {name}"))
         };
-        let novnc = format!("{}/novnc/VERSION", programs_for(CPUS[0]));
+        let novnc = format!("{}/novnc/VERSION", programs_for(X86_64));
         let novnc = fs::read_to_string(self.folder().join(novnc)).context("noVNC is missing")?;
         write(
             "x2gobroker.cdx.json",
             materials::bill(&self.version(), &crates, novnc.trim()),
         )?;
-        write_licences(repository, &CPUS)?;
+        write_licences(repository, cpus)?;
         let compress = format!("gzip -9 --no-name <source.tar >{REPOSITORY}/x2gobroker.tar.gz");
         run(
             "compression of the sources",
@@ -314,7 +322,7 @@ impl Build {
             "vendor",
         ]);
         package.args([
-            &programs_for(CPUS[0]),
+            &programs_for(X86_64),
             &format!("{REPOSITORY}/source"),
             &self.id,
         ]);
@@ -343,8 +351,11 @@ fn programs_for(cpu: &str) -> String {
     format!("target/{cpu}-unknown-linux-gnu/release")
 }
 
-/// As `uname -m` prints them.
-const CPUS: [&str; 2] = ["x86_64", "aarch64"];
+/// An exact version, since another compiler produces other bytes.
+const RUST: &str = concat!(env!("CARGO_PKG_RUST_VERSION"), ".1");
+// As `uname -m` prints them.
+const X86_64: &str = "x86_64";
+const ARM64: &str = "aarch64";
 /// The folder of the release until it has passed its checks.
 const REPOSITORY: &str = "repository";
 
@@ -375,6 +386,7 @@ mod tests {
             ("--tests-only --key k --url https://example.org", None),
             ("--tests-only --skip tests", Some(ArgumentConflict)),
             ("--skip tests", Some(MissingRequiredArgument)),
+            ("--key k --url https://example.org --skip oldest-rust", None),
             ("--key k", Some(MissingRequiredArgument)),
         ] {
             let parsed = Cli::try_parse_from(format!("xtask release {options}").split(' '));
