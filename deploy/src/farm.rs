@@ -31,10 +31,14 @@ pub(crate) fn prepare_machine(may_install: bool) -> Result<()> {
         machine::is_root()?,
         "--farm needs root, for namespaces and mounts; run it as root, or leave the option out"
     );
+    ensure!(
+        machine::has_node() && machine::has_program("npm"),
+        "--farm needs Node.js {} or later, with npm; see https://nodejs.org",
+        machine::NODE
+    );
     let needed = [
         ("libpam0g-dev", machine::can_link_pam()?),
         ("mmdebstrap", machine::has_program("mmdebstrap")),
-        ("npm", machine::has_program("npm")),
         ("python3-venv", machine::has_python_venv()),
     ];
     provide(&needed, may_install)

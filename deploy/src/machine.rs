@@ -36,6 +36,16 @@ pub(crate) fn has_python_venv() -> bool {
     import.is_ok_and(|done| done.status.success())
 }
 
+/// The oldest supported Node.js, as in `deploy/lint/package.json`.
+pub(crate) const NODE: u32 = 26;
+
+/// Returns whether `node` is at least version [`NODE`].
+pub(crate) fn has_node() -> bool {
+    let is_recent = format!("process.exit(parseInt(process.versions.node) >= {NODE} ? 0 : 1)");
+    let checked = Command::new("node").args(["--eval", &is_recent]).output();
+    checked.is_ok_and(|checked| checked.status.success())
+}
+
 /// Returns whether this process is root.
 pub(crate) fn is_root() -> Result<bool> {
     let process = std::fs::metadata("/proc/self").context("can't read /proc/self")?;

@@ -140,7 +140,7 @@ fn run_steps(options: &Options) -> Result<()> {
         })?;
         // It measures delays, so it runs only beside the checks, which have the lowest priority.
         demo::check()?;
-        page_tests(options)?;
+        page_tests()?;
         if options.farm {
             lint::check_scripts()?;
         }
@@ -316,9 +316,9 @@ fn check_source(exclude: &[&str]) -> Result<()> {
     run("examples in the documentation", examples.args(exclude))
 }
 
-/// Runs the unit tests of the pages' modules. With `--farm`, Node.js has come with npm.
-fn page_tests(options: &Options) -> Result<()> {
-    if !options.farm && !has_node() {
+/// Runs the unit tests of the pages' modules.
+fn page_tests() -> Result<()> {
+    if !machine::has_node() {
         return Ok(());
     }
     let mut tests = Command::new("sh");
@@ -328,20 +328,17 @@ fn page_tests(options: &Options) -> Result<()> {
     )
 }
 
-fn has_node() -> bool {
-    let is_recent = "process.exit(parseInt(process.versions.node) >= 18 ? 0 : 1)";
-    let checked = Command::new("node").args(["--eval", is_recent]).output();
-    checked.is_ok_and(|checked| checked.status.success())
-}
-
 /// Returns what did not run, each with the way to run it.
 fn left_out(options: &Options) -> Result<Vec<String>> {
     let mut lines = Vec::new();
     if !machine::can_link_pam()? {
         lines.push("the authservice: install libpam (Debian: libpam0g-dev)".to_owned());
     }
-    if !has_node() {
-        lines.push("tests of the pages: install Node.js 18 or later".to_owned());
+    if !machine::has_node() {
+        lines.push(format!(
+            "tests of the pages: install Node.js {} or later",
+            machine::NODE
+        ));
     }
     if !options.farm {
         let line = "tests that need root or real X2Go software: as root, cargo xtask test --farm";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { resolveObjectURL } from "node:buffer";
-import { randomBytes, webcrypto } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import test from "node:test";
 import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "../../broker/static/desktop/frames.js";
 import { openSink } from "../../broker/static/desktop/saving.js";
@@ -9,8 +9,6 @@ import { Transfers } from "../../broker/static/desktop/transfers.js";
 const LARGE = randomBytes((16 << 20) + 1);
 // The timers that remove a download must not keep the tests running.
 globalThis.setTimeout = () => {};
-// Node.js 18 has no such global.
-globalThis.crypto ??= webcrypto;
 
 /** Downloads into a storage that keeps `store(bytes)` of each write, from a server that sends no checksum. */
 async function download(store) {

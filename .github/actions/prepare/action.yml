@@ -14,6 +14,9 @@ runs:
         apt-get --quiet install --yes --no-install-recommends zstd
         echo X2GOBROKER_CACHE=/var/cache/x2gobroker-tests >>"$GITHUB_ENV"
         echo "WEEK=$(date +%G-%V)" >>"$GITHUB_ENV"
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 26
     # GitHub never replaces a stored cache, so the key changes whenever an entry does.
     - uses: actions/cache@v4
       with:
