@@ -1,14 +1,6 @@
 //! Checks which crates and modules may depend on which, that files do not import each other in circles, and
 //! that pure modules do no I/O.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-#![expect(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a test fails by panicking"
-)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -234,10 +226,7 @@ fn dependencies(krate: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut sections = BTreeMap::<String, BTreeSet<String>>::new();
     let mut section = String::new();
     for line in text.lines().map(str::trim) {
-        if let Some(name) = line
-            .strip_prefix('[')
-            .and_then(|line| line.strip_suffix(']'))
-        {
+        if let Some(name) = line.strip_circumfix('[', ']') {
             name.clone_into(&mut section);
         } else if section.ends_with("dependencies") && !line.starts_with('#') {
             let name = line.split(['.', ' ', '=']).next().unwrap_or_default();

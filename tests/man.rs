@@ -4,7 +4,6 @@
 //! command-line definitions of the programs, the tables of configuration keys, and the prose in
 //! `deploy/man/src`. Exceptions: the page of the setuid helper, which has no options, is written in roff,
 //! and a test of the authservice crate generates the page of x2gobroker-authservice.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 use std::fs;

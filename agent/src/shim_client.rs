@@ -151,7 +151,7 @@ impl ShimClient {
         // The program ignores the user here.
         let operands = ["x2gobroker", "availabletasks"];
         let answer = self.run(&self.additions, Kind::Task, &operands).await?;
-        Ok(String::from_utf8_lossy(&answer).into_owned())
+        Ok(String::from_utf8_lossy_owned(answer))
     }
 
     /// Checks that the program works, and can edit key files. It checks its own owner and mode.

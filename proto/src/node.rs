@@ -23,7 +23,7 @@ pub struct NodeIdError(pub String);
 impl NodeId {
     /// Parses a host name, converts it to lower case and removes a final dot.
     pub fn parse(text: &str) -> Result<Self, NodeIdError> {
-        let name = text.strip_suffix('.').unwrap_or(text);
+        let name = text.trim_suffix('.');
         let label_is_good = |label: &str| {
             !label.is_empty()
                 && label.len() <= 63

@@ -125,11 +125,8 @@ pub fn describe_gaps(gaps: &[UsageGap], format: fn(u64) -> String) -> String {
 impl UsageSeries {
     /// Returns the starts and ends of the periods that are not empty.
     pub fn pairs(&self) -> impl Iterator<Item = [u32; 2]> {
-        let pairs = self
-            .periods
-            .chunks_exact(2)
-            .filter_map(|pair| <[u32; 2]>::try_from(pair).ok());
-        pairs.filter(|[start, end]| start < end)
+        let (pairs, _) = self.periods.as_chunks();
+        pairs.iter().copied().filter(|[start, end]| start < end)
     }
 }
 

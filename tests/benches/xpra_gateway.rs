@@ -4,8 +4,6 @@
 //! packets, so that only the programs in between are measured. The proxy server needs the Debian
 //! package xpra and root; without them, only the gateway is measured.
 
-#![expect(clippy::indexing_slicing, reason = "a bench fails by panicking")]
-
 use std::fs::{self, Permissions};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

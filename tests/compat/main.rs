@@ -7,13 +7,6 @@
 //! `X2GOBROKER_COMPAT_ANSWERS=DIR` to save our answers.
 //!
 //! The replays need root, and libpam to link with.
-#![expect(
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-#![expect(clippy::print_stdout, reason = "replays print a summary")]
 
 mod admin_files;
 mod case;

@@ -193,7 +193,7 @@ fn is_session_time(field: &str) -> bool {
 /// RFC 7468: lines of 64 characters, the last one may be shorter. The recorded RSA keys have 2048 bits and
 /// about 1190 bytes, ours 3072 bits and about 1770 bytes.
 fn is_pem_body(text: &str) -> bool {
-    let Some(lines) = text.strip_prefix('\n').and_then(|t| t.strip_suffix('\n')) else {
+    let Some(lines) = text.strip_circumfix('\n', '\n') else {
         return false;
     };
     let base64 = |c: char| c.is_ascii_alphanumeric() || "+/=".contains(c);
@@ -218,9 +218,7 @@ fn is_headless(response: &Response) -> bool {
 
 /// RFC 9110, 8.8.3, with a SHA-1 hash as in the original.
 fn is_etag(value: &str) -> bool {
-    let hash = value
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
+    let hash = value.strip_circumfix('"', '"');
     hash.is_some_and(|hash| hash.len() == 40 && hash.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 

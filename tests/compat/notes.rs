@@ -156,9 +156,7 @@ fn hosts(text: &str) -> Vec<String> {
 }
 
 fn pause(text: &str) -> anyhow::Result<Duration> {
-    let seconds = text
-        .strip_prefix("wait ")
-        .and_then(|rest| rest.strip_suffix(" s"));
+    let seconds = text.strip_circumfix("wait ", " s");
     let seconds = seconds.with_context(|| format!("{text:?} is not a wait"))?;
     Ok(Duration::from_secs(seconds.parse()?))
 }

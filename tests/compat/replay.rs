@@ -297,7 +297,7 @@ fn post(replica: &Replica, form: &str) -> String {
     let answer = connection
         .exchange(request.as_bytes(), ANSWER_TIMEOUT)
         .unwrap();
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy_owned(answer)
 }
 
 /// Replaces the AUTHIDs of the original with ours, and corrects `Content-Length`.

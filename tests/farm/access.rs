@@ -77,7 +77,7 @@ fn users_and_groups_of_a_directory_are_meant_in_every_spelling() {
         let answer = site.caller.list(BROKER, user).answer.unwrap();
         let seen: Vec<&str> = PROFILES
             .lines()
-            .filter_map(|line| line.strip_prefix('[')?.strip_suffix(']'))
+            .filter_map(|line| line.strip_circumfix('[', ']'))
             .filter(|id| answer.profile(id).is_some())
             .collect();
         let mut expected = expected.to_vec();

@@ -1,13 +1,6 @@
 //! End-to-end tests of whole farms: real programs on hosts that are network namespaces.
 //!
 //! They need root and the Debian packages in `systems/packages.txt`, which `cargo xtask test --farm` provides.
-#![expect(
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-#![expect(clippy::print_stdout, reason = "farm tests print measurements")]
 
 /// Defaults for session profiles that start a terminal, followed by the given profiles. Without other
 /// defaults, clients log in with the broker password.

@@ -143,8 +143,8 @@ fn watch_processes(secrets: &Mutex<Vec<String>>, stop: &StopFlag) -> Seen {
             processes.filter(|entry| entry.file_name().to_string_lossy().parse::<u32>().is_ok());
         for process in processes.map(|entry| entry.path()) {
             let read = |name: &str| fs::read(process.join(name)).unwrap_or_default();
-            let arguments = String::from_utf8_lossy(&read("cmdline")).into_owned();
-            let environment = String::from_utf8_lossy(&read("environ")).into_owned();
+            let arguments = String::from_utf8_lossy_owned(read("cmdline"));
+            let environment = String::from_utf8_lossy_owned(read("environ"));
             for secret in &secrets {
                 if arguments.contains(secret) || environment.contains(secret) {
                     seen.found.push(format!("{secret} of {arguments}"));
@@ -152,7 +152,7 @@ fn watch_processes(secrets: &Mutex<Vec<String>>, stop: &StopFlag) -> Seen {
             }
             if arguments.contains("--conversation") {
                 seen.n_conversations += 1;
-                let limits = String::from_utf8_lossy(&read("limits")).into_owned();
+                let limits = String::from_utf8_lossy_owned(read("limits"));
                 // The process sets the limit before it reads the password.
                 if environment.contains("RUST_LOG")
                     || !(limits.is_empty() || allows_no_core(&limits))

@@ -5,12 +5,6 @@
 //!
 //! `X2GOBROKER_SEED` is the first seed, and `X2GOBROKER_SEEDS` their number. With only one, the whole history is
 //! printed. `X2GOBROKER_RECORD` names a directory for recordings of the runs.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    reason = "a test fails by panicking"
-)]
 
 mod agent;
 mod database;

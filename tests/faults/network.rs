@@ -1,7 +1,6 @@
 //! The simulated network. It delays, reorders and loses calls, as TCP connections with pings do.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::future::pending;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -35,7 +34,7 @@ use crate::turns::Turns;
 /// A running agent or replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
-    pub(crate) service: BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>,
+    pub(crate) service: BoxCloneSyncService<Request<Body>, Response<Body>, !>,
     pub(crate) end: CancellationToken,
 }
 

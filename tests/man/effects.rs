@@ -234,9 +234,7 @@ fn blocks_in_guides() -> Vec<(String, File, String)> {
             let (language, body) = block.split_once('\n').unwrap();
             // In a list, the closing fence has the indentation of the block.
             let indent = body.rsplit('\n').next().unwrap();
-            let lines = body
-                .lines()
-                .map(|line| line.strip_prefix(indent).unwrap_or(line));
+            let lines = body.lines().map(|line| line.trim_prefix(indent));
             let lines = Vec::from_iter(lines.filter(|line| !line.starts_with('#')));
             let (first, body) = (lines.first().copied().unwrap_or_default(), lines.join("\n"));
             let is_ini = language == "ini"

@@ -51,7 +51,7 @@ fn programs_start_and_drain_with_a_full_disk_and_report_it() {
     assert!(!is_placed(&farm.select("bob", "farm")));
     wait_until(|| {
         let found = farm.site.ctl(&[farm.seed]).arg("doctor").output().unwrap();
-        let found = String::from_utf8_lossy(&found.stdout).into_owned();
+        let found = String::from_utf8_lossy_owned(found.stdout);
         let is_named = |disk: &FullDisk| found.contains(&format!("{} is full", disk.0.display()));
         Progress::when(disks.iter().all(is_named), || found.clone())
     });

@@ -209,7 +209,7 @@ fn get_page_of_sessions(gateway: SocketAddr, certificate: &Path) -> String {
     let _ = browser.read_to_end(&mut answer);
     // A ticket that arrives while an xpra client writes its hello makes the client lose the hello.
     assert_eq!(browser.conn.tls13_tickets_received(), 0);
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy_owned(answer)
 }
 
 #[test]

@@ -3,13 +3,6 @@
 //! Each test checks the answer or log line, and that other clients can log in meanwhile and
 //! afterwards. Tested elsewhere: malformed gossip, foreign and expired certificates (`pki`,
 //! `agent/gossip`), invalid rows and locks of a session database (`agent`).
-#![expect(
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-#![expect(clippy::print_stdout, reason = "some tests print measurements")]
 
 mod audit;
 mod background;

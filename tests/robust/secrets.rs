@@ -57,7 +57,7 @@ fn logs_contain_no_cookies_passwords_or_authids() {
     assert!(farm.daemon.wait_exit().unwrap().success());
     assert!(farm.agents[0].wait_exit().unwrap().success());
     for process in [&farm.daemon, &farm.agents[0]] {
-        let log = String::from_utf8_lossy(&fs::read(process.log_path()).unwrap()).into_owned();
+        let log = String::from_utf8_lossy_owned(fs::read(process.log_path()).unwrap());
         let name = process.name();
         println!("{name}: {} lines of log", log.lines().count());
         assert!(

@@ -85,7 +85,7 @@ fn malformed_requests_and_idle_connections_do_not_block_the_socket() {
     farm.daemon.kill().unwrap();
     let output = ask(&farm, &["--task", "listsessions"]);
     assert_eq!(output.status.code(), Some(69), "{output:?}");
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    let stderr = String::from_utf8_lossy_owned(output.stderr);
     let reason = "session broker on this host is not running";
     assert!(stderr.contains(reason), "{stderr}");
 }

@@ -3,8 +3,6 @@
 //! The program runs with its setuid bit in a mount namespace, with real accounts and files.
 //!
 //! Most tests need root.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-#![expect(clippy::print_stdout, reason = "some tests print measurements")]
 
 mod callers;
 mod contention;

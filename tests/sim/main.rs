@@ -7,13 +7,10 @@
 //! detect bad placement. [`days`] has farms with unequal servers and users.
 
 #![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
     clippy::cast_possible_truncation,
     clippy::cast_precision_loss,
     clippy::cast_sign_loss,
-    clippy::print_stdout,
-    reason = "a test fails by panicking and prints its results; the simulated numbers are small"
+    reason = "the simulated numbers are small"
 )]
 
 mod days;

@@ -44,7 +44,6 @@ pub struct AgentConfig(Entries<String>);
 
 impl AgentConfig {
     /// Sets a key to a text, path, number, flag, list or map. Replaces its earlier value.
-    #[expect(clippy::expect_used, reason = "a test fails by panicking")]
     pub fn set(mut self, key: &str, value: impl Serialize) -> Self {
         let value = toml::Value::try_from(value).expect("TOML has no such value");
         *self.0.entry(key) = value.to_string();
@@ -69,7 +68,6 @@ impl fmt::Display for AgentConfig {
 struct Entries<T>(Vec<(String, T)>);
 
 impl<T: Default> Entries<T> {
-    #[expect(clippy::indexing_slicing, reason = "the entry was just found or added")]
     fn entry(&mut self, name: &str) -> &mut T {
         let found = self.0.iter().position(|(known, _)| known == name);
         let index = found.unwrap_or_else(|| {

@@ -2,12 +2,6 @@
 //!
 //! The demo simulates the clients, and writes the session databases as x2goserver would. A line with ✓
 //! is a check that passed. If a check fails (✗), the exit code is 1.
-#![expect(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "the demo ends with the logs of its programs if it can't continue"
-)]
-#![expect(clippy::print_stdout, reason = "the demo prints to a terminal")]
 
 mod desktop;
 mod steps;

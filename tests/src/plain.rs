@@ -81,10 +81,7 @@ impl PlainAnswer {
     }
 
     fn list_line(&mut self, line: &str) {
-        if let Some(id) = line
-            .strip_prefix('[')
-            .and_then(|rest| rest.strip_suffix(']'))
-        {
+        if let Some(id) = line.strip_circumfix('[', ']') {
             self.profiles.push(PlainProfile {
                 id: id.to_owned(),
                 options: Vec::new(),

@@ -236,10 +236,6 @@ impl Process {
 }
 
 impl Drop for Process {
-    #[expect(
-        clippy::print_stdout,
-        reason = "a failed test shows the logs of its programs"
-    )]
     fn drop(&mut self) {
         if std::thread::panicking() {
             println!("{}", self.diagnostics());
@@ -271,7 +267,7 @@ pub fn run(command: &mut Command) -> anyhow::Result<String> {
         .stdin(Stdio::null())
         .output()
         .with_context(|| format!("starting {command:?}"))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let text = String::from_utf8_lossy_owned(output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),

@@ -1,8 +1,4 @@
 //! A farm on the loopback interface: certificates, configuration files and running programs.
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test fails by panicking if its files can't be written or a program does not start"
-)]
 
 use std::fmt::Display;
 use std::fs;

@@ -64,7 +64,6 @@ impl fmt::Debug for WaitError {
 }
 
 /// Waits until `probe` is ready. Panics with its last status after [`TIMEOUT`].
-#[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 #[track_caller]
 pub fn wait_until<T>(probe: impl FnMut() -> Progress<T>) -> T {
     wait_for(TIMEOUT, probe).unwrap()

@@ -273,7 +273,7 @@ mod tests {
             let same_name = member(Broker, "s1", 9, true);
             for seen in [
                 [old.clone(), new.clone(), same_name.clone()],
-                [same_name.clone(), new.clone(), old.clone()],
+                [same_name, new, old],
             ] {
                 let members = of(&seen);
                 assert_eq!(members.len(), 2);

@@ -111,8 +111,8 @@ async fn problem(seed: String, identity: Option<IdentityWatch>) -> Option<Proble
                 .map(|address| check(address, identity.clone()))
                 .collect();
             let mut failed = Vec::new();
-            while let Some(Ok(result)) = checks.join_next().await {
-                failed.push(result.err()?);
+            while let Some(Ok(problem)) = checks.join_next().await {
+                failed.push(problem?);
             }
             // The attempt that got furthest says most.
             failed
@@ -127,35 +127,31 @@ async fn problem(seed: String, identity: Option<IdentityWatch>) -> Option<Proble
     Some(found.about(Subject::Seed(seed)))
 }
 
-async fn check(address: SocketAddr, identity: Option<IdentityWatch>) -> Result<(), Problem> {
-    match check_once(address, identity.as_ref()).await {
-        // A broker that is restarted closes the connections that it has just accepted.
-        Err(problem) if problem.code == Code::HandshakeFails => {
-            sleep(PAUSE).await;
-            check_once(address, identity.as_ref()).await
-        }
-        result => result,
+async fn check(address: SocketAddr, identity: Option<IdentityWatch>) -> Option<Problem> {
+    let problem = check_once(address, identity.as_ref()).await?;
+    if problem.code != Code::HandshakeFails {
+        return Some(problem);
     }
+    // A broker that is restarted closes the connections that it has just accepted.
+    sleep(PAUSE).await;
+    check_once(address, identity.as_ref()).await
 }
 
-async fn check_once(address: SocketAddr, identity: Option<&IdentityWatch>) -> Result<(), Problem> {
-    connect(address)
-        .await
-        .map_err(|error| Problem::new(Code::PortClosed, format!("no connection: {error}")))?;
-    let Some(identity) = identity else {
-        return Ok(());
-    };
+async fn check_once(address: SocketAddr, identity: Option<&IdentityWatch>) -> Option<Problem> {
+    if let Err(error) = connect(address).await {
+        return Some(Problem::new(
+            Code::PortClosed,
+            format!("no connection: {error}"),
+        ));
+    }
+    let identity = identity?;
     let connecting =
         pki::connect_until_accepted(address, &Expect::AnyOf(&[Role::Broker]), identity);
     let stalled = HandshakeFailure::TimedOut {
         after: HANDSHAKE_TIMEOUT,
     };
-    let Err(failure) = timeout(HANDSHAKE_TIMEOUT, connecting)
-        .await
-        .unwrap_or(Err(stalled))
-    else {
-        return Ok(());
-    };
+    let connected = timeout(HANDSHAKE_TIMEOUT, connecting).await;
+    let failure = connected.unwrap_or(Err(stalled)).err()?;
     let code = match failure {
         HandshakeFailure::TimedOut { .. } => Code::HandshakeStalls,
         _ => Code::HandshakeFails,
@@ -165,12 +161,12 @@ async fn check_once(address: SocketAddr, identity: Option<&IdentityWatch>) -> Re
     // That is all that a revoked member learns, and the other hosts have forgotten it.
     if matches!(failure, HandshakeFailure::Closed) {
         let pki::Subject { role, node, .. } = identity.borrow().subject().clone();
-        return Err(problem.with_remedy(format!(
+        return Some(problem.with_remedy(format!(
             "run x2gobrokerctl doctor there; if this host was revoked and is to join again, run on the host of the CA: \
              x2gobrokerctl token --role {role} --node {node}"
         )));
     }
-    Err(problem)
+    Some(problem)
 }
 
 async fn connect(address: SocketAddr) -> io::Result<()> {

@@ -56,7 +56,7 @@ pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<String> {
         let why = output.stderr.lines().last().unwrap_or("no reason given");
         bail!("{name} failed: {why}");
     }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Returns the last line of a log that has any words.

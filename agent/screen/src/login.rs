@@ -45,7 +45,7 @@ pub(crate) async fn run(name: &str, line: &str, folder: &Path) -> Result<String>
                 "{name} failed: {}",
                 last_log_line(&errors)
             );
-            return Ok(String::from_utf8_lossy(&printed).into_owned());
+            return Ok(String::from_utf8_lossy_owned(printed));
         }
     }
     bail!("{name} can't write to {}", folder.display())

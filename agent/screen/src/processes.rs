@@ -34,7 +34,7 @@ pub(super) fn processes_of(is_wanted: impl Fn(u32) -> bool) -> impl Iterator<Ite
         file.take(MAX_COMMAND_BYTES).read_to_end(&mut bytes).ok()?;
         Some(Process {
             pid,
-            command_line: String::from_utf8_lossy(&bytes).into_owned(),
+            command_line: String::from_utf8_lossy_owned(bytes),
         })
     };
     let entries = fs::read_dir("/proc").into_iter().flatten();

@@ -86,7 +86,7 @@ pub(crate) fn title_of(x: &RustConnection, window: Window) -> Result<String> {
             .map(char::from)
             .collect());
     }
-    Ok(String::from_utf8_lossy(&utf_8).into_owned())
+    Ok(String::from_utf8_lossy_owned(utf_8))
 }
 
 impl Display {

@@ -37,7 +37,7 @@ fn lines(content: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     content
         .split_inclusive(|byte| *byte == b'\n')
         .map(|with_end| {
-            let text = with_end.strip_suffix(b"\n").unwrap_or(with_end);
+            let text = with_end.trim_suffix(b"\n");
             (text, with_end)
         })
 }

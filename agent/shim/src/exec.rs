@@ -180,7 +180,7 @@ pub(crate) fn output(_: &Dropped, program: Program, args: &[&str]) -> Result<Str
     }
     let status = child.wait().map_err(failed)?;
     if status.success() {
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        Ok(String::from_utf8_lossy_owned(bytes))
     } else {
         Err(failed(io::Error::other(status.to_string())))
     }

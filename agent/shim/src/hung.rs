@@ -54,7 +54,7 @@ fn read_start(path: &Path) -> String {
     if let Ok(file) = File::open(path) {
         let _ended = file.take(MAX_BYTES).read_to_end(&mut bytes);
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 /// Far longer than the command line of x2goagent. Users can make theirs some megabytes long.

@@ -62,7 +62,7 @@ pub fn sockets(account: &Account, host: &str, display: Display) -> Vec<PathBuf> 
 /// Returns the display of the session that listens at this path.
 pub fn display_at(path: &Path) -> Option<Display> {
     let (_, name) = path.to_str()?.rsplit_once("xpra/")?;
-    let name = name.strip_suffix("/socket").unwrap_or(name);
+    let name = name.trim_suffix("/socket");
     // Clients listen, too: at `clients/HOST-PID`.
     if name.contains('/') {
         return None;

@@ -217,7 +217,7 @@ fn rows(file: &Path) -> Vec<Vec<String>> {
 }
 
 fn read_text(file: &Path) -> String {
-    String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
+    String::from_utf8_lossy_owned(fs::read(file).unwrap_or_default())
 }
 
 fn path_of(escaped: &str) -> PathBuf {

@@ -52,7 +52,7 @@ fn of_pam(user: &Username, account: &User) -> Option<Usage> {
         .iter()
         .map(|file| fs::read(file).ok())
         .collect::<Option<_>>()?;
-    let text = String::from_utf8_lossy(&texts.join(&b'\n')).into_owned();
+    let text = String::from_utf8_lossy_owned(texts.join(&b'\n'));
     let limit = limit_in(&text, |domain| domain_of(domain, user, account))?;
     sets_limits(&SERVICES.map(PathBuf::from), "sshd").then(|| {
         (

@@ -255,7 +255,7 @@ async fn reload(
 
 fn mode(text: &str) -> Result<u32, String> {
     // x2gobroker 0.0.4.3 shows its default as 0o660.
-    let digits = text.strip_prefix("0o").unwrap_or(text);
+    let digits = text.trim_prefix("0o");
     let mode = u32::from_str_radix(digits, 8).map_err(|error| error.to_string())?;
     if mode & !0o770 != 0 {
         return Err(

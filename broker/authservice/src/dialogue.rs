@@ -248,7 +248,7 @@ mod tests {
             let _or_reset = person.read_to_end(&mut told).await;
             Outcome {
                 verdict: answer.ok().map(|answer| answer.verdict),
-                told: String::from_utf8_lossy(&told).into_owned(),
+                told: String::from_utf8_lossy_owned(told),
                 seconds,
             }
         })

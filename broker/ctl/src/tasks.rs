@@ -1,7 +1,6 @@
 //! The commands that hand over to another program on this host, with their arguments as they were typed.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -85,7 +84,7 @@ pub(crate) fn all() -> Vec<Task> {
 
 impl Task {
     /// Replaces this process by the program.
-    pub(crate) fn hand_over(&self, typed: &[OsString]) -> Result<Infallible> {
+    pub(crate) fn hand_over(&self, typed: &[OsString]) -> Result<!> {
         let program = self.program;
         if !Path::new(program).exists() {
             let name = self.command.get_name();

@@ -82,7 +82,7 @@ fn entries(path: &Path, name: Option<&str>) -> io::Result<Vec<Entry>> {
 fn in_lines(bytes: &[u8], name: Option<&str>) -> Vec<Entry> {
     let mut entries = Vec::new();
     let mut names = BTreeSet::new();
-    let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
+    let text = bytes.trim_prefix(BYTE_ORDER_MARK);
     for line in text.split(|byte| b"\n\r".contains(byte)) {
         let line = decode(line.trim_ascii());
         if line.starts_with('#') {

@@ -67,7 +67,7 @@ pub(crate) async fn serve(
     });
     let service = hyper::service::service_fn(|request: Request<Incoming>| {
         let site = Arc::clone(&site);
-        async move { Ok::<_, std::convert::Infallible>(site.answer(request).await) }
+        async move { Ok::<_, !>(site.answer(request).await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -125,7 +125,7 @@ pub(crate) fn origin_of(url: &str) -> Result<String> {
 
 fn redirect_within(origin: &str, response: &Response<Bytes>) -> Option<String> {
     let location = response.headers().get(LOCATION)?.to_str().ok()?;
-    let path = location.strip_prefix(origin).unwrap_or(location);
+    let path = location.trim_prefix(origin);
     let is_followed =
         response.status().is_redirection() && path.starts_with('/') && !path.starts_with("//");
     is_followed.then(|| format!("{origin}{path}"))

@@ -112,7 +112,7 @@ pub(crate) fn read_limited(input: impl Read) -> Result<String> {
     limited
         .read_to_end(&mut bytes)
         .context("the input can't be read")?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy_owned(bytes))
 }
 
 const SSH_ERROR: i32 = 255;

@@ -20,8 +20,7 @@ pub(crate) async fn save(host: &Host) -> Result<()> {
     let paths = paths
         .filter(|path| path.extension().is_some_and(|ending| ending == "conf"))
         .chain([host.path("/etc/ssh/sshd_config")]);
-    let texts =
-        paths.filter_map(|path| Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned()));
+    let texts = paths.filter_map(|path| Some(String::from_utf8_lossy_owned(fs::read(path).ok()?)));
     let texts = Vec::from_iter(texts);
     let general = read_settings(host, &[]).await.ok();
     let file = host.path(SSHD_RULES_FILE);

@@ -249,7 +249,7 @@ fn read_new_password(input: impl Read) -> Result<Secret, Failure> {
         .take(most as u64)
         .read_to_end(&mut read)
         .map_err(|error| failure(format!("the new password can't be read: {error}")))?;
-    let line = read.strip_suffix(b"\n").unwrap_or(&read);
+    let line = read.trim_suffix(b"\n");
     if line.len() > LONGEST_PASSWORD {
         let why = format!("the new password is longer than {LONGEST_PASSWORD} bytes");
         return Err(failure(why));

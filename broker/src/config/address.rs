@@ -50,7 +50,7 @@ impl fmt::Display for HostAndPort {
 /// `port`. `*`, or no address, is the IPv4 wildcard address. With port 0, the kernel selects a free
 /// port.
 pub(super) fn bind_address(text: &str, default_port: u16) -> Option<SocketAddr> {
-    if let Ok(port) = text.strip_prefix(':').unwrap_or(text).parse() {
+    if let Ok(port) = text.trim_prefix(':').parse() {
         return Some(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port));
     }
     let (address, port) = split_port(text);

@@ -183,7 +183,7 @@ impl AuthIdConfig {
     /// Returns the AUTHID in the text of a `preset_file`: the first word of the first line that is
     /// neither empty nor a comment.
     pub(crate) fn preset_in(text: &str) -> Option<&str> {
-        let without_byte_order_mark = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let without_byte_order_mark = text.trim_prefix('\u{feff}');
         let line = without_byte_order_mark
             .lines()
             .map(str::trim)

@@ -9,7 +9,7 @@ pub struct Color([u8; 3]);
 impl Color {
     /// Parses `#rrggbb` or `#rgb`. The `#` is optional.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let digits = text.strip_prefix('#').unwrap_or(text).chars();
+        let digits = text.trim_prefix('#').chars();
         let digits: Option<Vec<u8>> = digits
             .map(|digit| digit.to_digit(16)?.try_into().ok())
             .collect();

@@ -32,7 +32,7 @@ pub(super) fn inspect(origin: &Origin, directory: &Path) -> Vec<Problem> {
         // These shell scripts consist of assignments, like the section of an INI file. So add a header.
         let (script, _) = Ini::parse_settings(&path, &format!("[script]\n{text}"), PROSE);
         for entry in script.sections().flat_map(Section::entries) {
-            let name = entry.key.strip_prefix("export ").unwrap_or(&entry.key);
+            let name = entry.key.trim_prefix("export ");
             let value = unquoted(&entry.value);
             let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
             let value_in_effect =

@@ -105,7 +105,7 @@ impl FrontendConfig {
             plain: raw.flag("global", "enable-plain-output"),
             json: raw.flag("global", "enable-json-output"),
             uccs: raw.flag("global", "enable-uccs-output"),
-            uccs_url_base: format!("{}/", url_base.strip_suffix('/').unwrap_or(url_base)),
+            uccs_url_base: format!("{}/", url_base.trim_suffix('/')),
             default_backend: raw.text(ENV, "X2GOBROKER_DEFAULT_BACKEND").to_owned(),
             allow_get,
             anonymous_testcon: raw.flag("http", "anonymous-testcon"),

@@ -54,7 +54,7 @@ pub struct Location {
 impl Location {
     /// Whether host and path are those of this broker.
     pub(crate) fn includes(&self, host: &str, path: &str) -> bool {
-        let host = host.strip_suffix('.').unwrap_or(host);
+        let host = host.trim_suffix('.');
         let has_name = |name: &String| match name.strip_prefix('*') {
             Some(domain) => host.len() > domain.len() && host.ends_with(domain),
             None => name == host,
@@ -136,8 +136,8 @@ fn is_base_path(text: &str) -> bool {
 
 /// Parses a host name, or `*.` and a domain.
 fn host_name(text: &str) -> Result<String, String> {
-    let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
-    let host = name.strip_prefix("*.").unwrap_or(&name);
+    let name = text.trim_suffix('.').to_ascii_lowercase();
+    let host = name.trim_prefix("*.");
     let may_contain = |c: char| c.is_ascii_alphanumeric() || "-_.[:]".contains(c);
     // IPv6 addresses are in square brackets.
     let has_port = host.contains(':') && !host.ends_with(']');

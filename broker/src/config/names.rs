@@ -33,7 +33,6 @@ pub(super) fn names(raw: &RawConfig<'_>) -> Arc<[NamesOfKey]> {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use crate::access::names::{Identity, Meaning};
     use crate::config::tests::parse;
@@ -42,13 +41,13 @@ mod tests {
     fn names_without_accounts_are_reported_with_their_lines() {
         let text = "[logins]\nann = kiosk, guest\nCORP\\* = %u\n";
         let (config, _) = parse(text);
-        let unknown = Meaning::of("ann", |_| Ok::<_, Infallible>(None), |_| Ok(None)).unwrap();
+        let unknown = Meaning::of("ann", |_| Ok::<_, !>(None), |_| Ok(None)).unwrap();
         let only_ann = |name: &str| {
             let ann = Identity {
                 id: 1000,
                 members: Vec::new(),
             };
-            Ok::<_, Infallible>((name == "ann").then_some(ann))
+            Ok::<_, !>((name == "ann").then_some(ann))
         };
         let similar = Meaning::of("ann@corp.example", only_ann, |_| Ok(None)).unwrap();
         let found = |meaning: &Meaning, has_accounts| -> Vec<String> {

@@ -149,7 +149,7 @@ fn public_key(text: &str) -> Option<PublicKey> {
 pub(crate) fn field(form: &[u8], name: &str) -> String {
     pairs(form)
         .find(|(found, _)| found == name.as_bytes())
-        .map(|(_, value)| String::from_utf8_lossy(&value).into_owned())
+        .map(|(_, value)| String::from_utf8_lossy_owned(value))
         .unwrap_or_default()
 }
 

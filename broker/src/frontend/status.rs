@@ -3,7 +3,6 @@
 mod metrics;
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -110,7 +109,7 @@ async fn serve(stream: Stream, answers: Answers) {
             },
             path => answers.to(path),
         };
-        std::future::ready(Ok::<_, Infallible>(response))
+        std::future::ready(Ok::<_, !>(response))
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

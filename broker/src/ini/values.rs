@@ -2,7 +2,7 @@
 
 /// Returns the text between quotation marks, or the whole text if it is not quoted.
 pub fn unquoted(text: &str) -> &str {
-    let between = |mark: char| text.strip_prefix(mark)?.strip_suffix(mark);
+    let between = |mark: char| text.strip_circumfix(mark, mark);
     between('"').or_else(|| between('\'')).unwrap_or(text)
 }
 

@@ -59,7 +59,7 @@ impl AgentKey {
         if command != AGENT_COMMAND {
             return Err(AgentKeyError::Command);
         }
-        let rest = rest.strip_prefix(',').unwrap_or(rest);
+        let rest = rest.trim_prefix(',');
         let key = PublicKey::parse(rest)?;
         // The words are: options (optional), type, data. The comment is already removed.
         let mut words = key.as_str().rsplit(' ');

@@ -71,7 +71,7 @@ fn parse(
     call: &Call,
     output: Output,
 ) -> Result<String, CallError> {
-    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy_owned(output.stdout);
     // The legacy agent prints OK even if it could not write the key file.
     let lacks_key = matches!(call, Call::AddKey(..)) && !output.stderr.is_empty();
     if stdout.starts_with("OK") && output.status.success() && !lacks_key {

@@ -20,7 +20,7 @@ pub(super) fn missed_users(
     if !accounts.ignore_primary_groups {
         return Vec::new();
     }
-    let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
+    let read = |path| String::from_utf8_lossy_owned(fs::read(path).unwrap_or_default());
     let (passwd, groups) = (read("/etc/passwd"), read("/etc/group"));
     let lists = profiles.name_lists().iter();
     let mut problems = Vec::new();

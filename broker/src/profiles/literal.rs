@@ -30,7 +30,7 @@ pub(super) fn is_plain_list(text: &str) -> bool {
 }
 
 fn in_brackets(text: &str) -> Option<&str> {
-    text.strip_prefix('[')?.strip_suffix(']')
+    text.strip_circumfix('[', ']')
 }
 
 /// An item of a list in which items can be quoted.
@@ -57,7 +57,7 @@ fn quotable_items(list: &str) -> Vec<Item<'_>> {
         };
         items.push(Item { text, is_plain });
         // The comma after a word is already consumed.
-        rest = after.strip_prefix(',').unwrap_or(after).trim_start();
+        rest = after.trim_prefix(',').trim_start();
     }
     items
 }

@@ -286,7 +286,7 @@ fn desktop_names() -> impl Iterator<Item = &'static str> {
 /// Parses an integer as Python does, with an optional sign, leading zeros and single underscores.
 fn integer(text: &str) -> Option<i64> {
     let text = text.trim();
-    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let digits = text.trim_prefix(['+', '-']);
     let is_number = digits
         .split('_')
         .all(|group| !group.is_empty() && group.bytes().all(|b| b.is_ascii_digit()));

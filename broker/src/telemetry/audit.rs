@@ -44,7 +44,7 @@ impl Audit {
         let (lines, queued) = mpsc::channel(MAX_QUEUED);
         let n_lost = Arc::new(AtomicU64::new(0));
         let audit = Self(Some(Arc::new(Queue {
-            lines: Some(lines).filter(|_| !matches!(target, AuditTarget::Off)),
+            lines: (!matches!(target, AuditTarget::Off)).then_some(lines),
             attempts: Mutex::default(),
             n_lost: Arc::clone(&n_lost),
             replica: replica.to_owned(),

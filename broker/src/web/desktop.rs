@@ -12,7 +12,6 @@ mod ssh;
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -51,7 +50,7 @@ impl<G: DesktopGate> DesktopServices<G> {
         browser: &mut BrowserSocket<impl AsyncRead + AsyncWrite + Unpin>,
         request: &DesktopRequest,
         on_admission: impl FnOnce(),
-    ) -> Result<Infallible, EndReason> {
+    ) -> Result<!, EndReason> {
         let client = request.client;
         browser
             .send(ServerMessage::Address { address: client })
@@ -161,10 +160,7 @@ impl<G: DesktopGate> DesktopServices<G> {
 }
 
 /// Drives `background` until `work` is done.
-async fn alongside<T>(
-    background: impl Future<Output = Infallible>,
-    work: impl Future<Output = T>,
-) -> T {
+async fn alongside<T>(background: impl Future<Output = !>, work: impl Future<Output = T>) -> T {
     tokio::select! {
         biased;
         never = background => match never {},

@@ -144,7 +144,7 @@ fn ssh_keygen(args: &[&str], file: &Path) -> Result<String> {
             complaint.trim()
         );
     }
-    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(done.stdout))
 }
 
 const PROGRAM: &str = "x2gobroker-keygen";

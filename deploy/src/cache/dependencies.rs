@@ -69,7 +69,7 @@ pub(super) fn key(workspace: &Path) -> Result<Key> {
     for (program, option) in [("rustc", "-vV"), ("cc", "--version"), ("ldd", "--version")] {
         let version = Command::new(program).arg(option).output();
         let version = version.with_context(|| format!("can't start {program}"))?;
-        recipe.push(String::from_utf8_lossy(&version.stdout).into_owned());
+        recipe.push(String::from_utf8_lossy_owned(version.stdout));
     }
     Ok(Key::new("dependencies", &recipe))
 }

@@ -62,7 +62,7 @@ fn output(mut cargo: Command) -> Result<String> {
         "cargo can't list the crates: {}",
         String::from_utf8_lossy(&done.stderr)
     );
-    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(done.stdout))
 }
 
 /// Returns a document in the format CycloneDX 1.5. It has no time and no serial number, which would differ between builds.

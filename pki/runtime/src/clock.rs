@@ -67,7 +67,7 @@ impl ManualClock {
         // Can't fail, since the closure always returns a value.
         let _previous = self
             .millis
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, moved);
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, moved);
     }
 
     /// Sets the clock to `now`, which may be earlier than the current time.

@@ -98,7 +98,7 @@ fn parse_in(local: Zone<'_>, text: &str, now: u64) -> Option<u64> {
 
 /// Parses `Z`, `UTC`, `UTC+1`, `UTC-3:30`, `+01:00` and `+0100`.
 fn parse_offset(text: &str) -> Option<UtcOffset> {
-    let text = text.strip_prefix("UTC").unwrap_or(text);
+    let text = text.trim_prefix("UTC");
     if ["", "Z"].contains(&text) {
         return Some(UtcOffset::UTC);
     }

@@ -71,7 +71,7 @@ pub async fn run(
         })
     })?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(String::from_utf8_lossy_owned(output.stdout));
     }
     Err(io::Error::other(match output.stderr.as_str() {
         "" => format!("{program} ended with {}", output.status),

@@ -147,8 +147,8 @@ fn add_missing(
         node: member.subject.node.clone(),
         not_after: member.not_after,
         // An older version may have issued it by hand. That of an operator is renewed only if it has the usual validity.
-        address: Some(member.address.ip().to_canonical())
-            .filter(|_| member.subject.role != Role::Operator),
+        address: (member.subject.role != Role::Operator)
+            .then(|| member.address.ip().to_canonical()),
         is_revoked,
         is_by_hand: member.issuance.is_by_hand,
         has_left: false,

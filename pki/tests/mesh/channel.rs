@@ -1,6 +1,5 @@
 //! Tests of gRPC over the mesh: identity of the caller, connection errors and reconnects.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::task::{Context, Poll};
@@ -32,10 +31,10 @@ impl NamedService for WhoAmI {
 
 impl Service<Request<Body>> for WhoAmI {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = std::future::Ready<Result<Self::Response, Infallible>>;
+    type Error = !;
+    type Future = std::future::Ready<Result<Self::Response, !>>;
 
-    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -161,7 +161,7 @@ fn keyword_of(line: &str) -> &str {
 }
 
 fn is_quoted(text: &str) -> bool {
-    let inner = text.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+    let inner = text.strip_circumfix('"', '"');
     inner.is_some_and(|inner| {
         let plain = inner.replace("\\\\", "").replace("\\\"", "");
         !plain.contains('"') && !plain.ends_with('\\') && inner.len() <= MAX_LINE_BYTES

@@ -1,11 +1,6 @@
 //! Fuzz target: AUTHIDs from clients. The parser must not panic, and a replica must accept only
 //! what it has signed.
 #![no_main]
-#![expect(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "a target fails by panicking"
-)]
 
 use std::sync::LazyLock;
 
@@ -42,9 +37,9 @@ fuzz_target!(|data: &[u8]| {
     // position, one is the new value.
     let mut texts = vec![String::from_utf8_lossy(data).into_owned()];
     let mut changed = made.clone().into_bytes();
-    for edit in data.chunks_exact(3).take(16) {
-        let at = usize::from(u16::from_be_bytes([edit[0], edit[1]])) % changed.len();
-        changed[at] = edit[2];
+    for &[high, low, byte] in data.as_chunks().0.iter().take(16) {
+        let at = usize::from(u16::from_be_bytes([high, low])) % changed.len();
+        changed[at] = byte;
     }
     texts.extend(String::from_utf8(changed));
     for text in texts {

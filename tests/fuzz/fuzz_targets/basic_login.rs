@@ -1,6 +1,5 @@
 //! Fuzz target: the `Authorization` header.
 #![no_main]
-#![expect(clippy::unwrap_used, reason = "a target fails by panicking")]
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,7 +1,6 @@
 //! Fuzz target: `X-Forwarded-For` and `Forwarded`. Whatever a client sends, the address that a trusted proxy
 //! appends must count, or none.
 #![no_main]
-#![expect(clippy::unwrap_used, reason = "a target fails by panicking")]
 
 use std::net::IpAddr;
 

@@ -1,11 +1,6 @@
 //! Fuzz target: requests to the CA service from hosts without a valid certificate. Without the key of a member, none
 //! may be accepted.
 #![no_main]
-#![expect(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "a target fails by panicking"
-)]
 
 use std::sync::LazyLock;
 

@@ -3,7 +3,6 @@
 //! The parser must not panic and must accept only harmless values. An SSH command line must give
 //! the same request as the equivalent separate arguments.
 #![no_main]
-#![expect(clippy::expect_used, reason = "a target fails by panicking")]
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;

@@ -3,11 +3,6 @@
 //! x2gobroker-ssh parses `SSH_ORIGINAL_COMMAND` itself, without a shell. The result must be the
 //! same as for separate arguments.
 #![no_main]
-#![expect(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    reason = "a target fails by panicking"
-)]
 
 use broker::cli::ssh::Command;
 use libfuzzer_sys::arbitrary::{self, Arbitrary};

@@ -1,6 +1,5 @@
 //! Fuzz target: WebSocket frames from browsers. The result must not depend on how TCP divides them.
 #![no_main]
-#![expect(clippy::panic, reason = "a target fails by panicking")]
 
 use std::io;
 use std::pin::Pin;

@@ -1,10 +1,5 @@
 //! Fuzz target: packets of xpra clients, and the hello that a session gets.
 #![no_main]
-#![expect(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "a target fails by panicking"
-)]
 
 use gateway::hello::{Changes, Hello};
 use gateway::packet::{Boundaries, HEADER_BYTES, Header, MAX_UNPACKED};

@@ -1,5 +1,4 @@
 //! Comparison of measured values with their performance targets.
-#![expect(clippy::print_stdout, reason = "a bench prints its results")]
 
 use std::fmt;
 use std::process::ExitCode;

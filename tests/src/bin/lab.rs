@@ -1,5 +1,4 @@
 //! Starts a lab for manual use and keeps it until the input ends: `lab [BROKERS SERVERS]`.
-#![expect(clippy::print_stdout, reason = "prints to a terminal")]
 
 use anyhow::Context as _;
 use tests::binaries;

@@ -30,7 +30,6 @@ pub struct Summary {
 type Violation = (&'static str, Vec<Login>);
 
 /// Checks each login, and what operators have seen. The error names the seed and the broken promise, and has the relevant part of the history.
-#[expect(clippy::print_stdout, reason = "a rare exception is worth reading")]
 pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> {
     let mut summary = Summary::default();
     let reservations = &history.reservations(&schedule.shape.servers());

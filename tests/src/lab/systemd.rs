@@ -74,10 +74,6 @@ impl Booted<'_> {
 }
 
 impl Drop for Booted<'_> {
-    #[expect(
-        clippy::print_stdout,
-        reason = "a failed test shows the logs of its services"
-    )]
     fn drop(&mut self) {
         if std::thread::panicking() {
             let lines = self.exec(&["sh", "-c", LAST_LINES]);

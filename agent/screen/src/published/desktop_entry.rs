@@ -66,10 +66,7 @@ pub(super) fn program_of(command: &str) -> Option<&str> {
     let mut words = command.split_whitespace();
     let word =
         words.find(|word| !matches!(*word, "env" | "/usr/bin/env") && !word.contains('='))?;
-    let program = word
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'))
-        .unwrap_or(word);
+    let program = word.strip_circumfix('"', '"').unwrap_or(word);
     let is_plain = program
         .chars()
         .all(|c| c.is_alphanumeric() || "/._-+".contains(c));

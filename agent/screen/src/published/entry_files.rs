@@ -31,7 +31,7 @@ impl EntryFiles {
             .take(MAX_CHILDREN)
             .filter(|path| has_extension(path, &["desktop"]))
         {
-            let entry = String::from_utf8_lossy(&read(&path)).into_owned();
+            let entry = String::from_utf8_lossy_owned(read(&path));
             let value = |key| value_of(&entry, key).map(str::to_owned);
             let Some((name, exec)) = value("Name").zip(value("Exec")) else {
                 continue;

@@ -122,7 +122,7 @@ fn read_processes() -> BTreeMap<u32, Counters> {
         // A process chooses its name, which need not be UTF-8.
         let read = |name| {
             let bytes = fs::read(entry.path().join(name)).unwrap_or_default();
-            String::from_utf8_lossy(&bytes).into_owned()
+            String::from_utf8_lossy_owned(bytes)
         };
         if let Some((uid, counters)) = parse(&read("status"), &read("stat")) {
             let sum = by_uid.entry(uid).or_default();

@@ -330,7 +330,7 @@ fn sessions_of_profiles_are_counted() {
     for (name, has_profile) in [("alice", true), ("bob", true), ("carol", false)] {
         let request = Request {
             forced: true,
-            profile: Some(profile.clone()).filter(|_| has_profile),
+            profile: has_profile.then(|| profile.clone()),
             ..request(name)
         };
         assert_eq!(fixture.state.admit(&request, now), Verdict::Reserve);

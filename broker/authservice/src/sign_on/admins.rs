@@ -23,9 +23,8 @@ pub(super) fn problem() -> Option<Problem> {
 }
 
 fn find(etc: &Path) -> Vec<String> {
-    let read = |name: &Path| {
-        String::from_utf8_lossy(&fs::read(etc.join(name)).unwrap_or_default()).into_owned()
-    };
+    let read =
+        |name: &Path| String::from_utf8_lossy_owned(fs::read(etc.join(name)).unwrap_or_default());
     let [passwd, groups, login_defs, mut rules] =
         ["passwd", "group", "login.defs", "sudoers"].map(|name| read(name.as_ref()));
     for file in fs::read_dir(etc.join("sudoers.d"))

@@ -20,7 +20,7 @@ pub(super) fn decimal(bytes: &[u8], end: u8) -> Option<(i64, usize)> {
         .take(MAX_DIGITS)
         .position(|byte| *byte == end)?;
     let text = std::str::from_utf8(bytes.get(..n_characters)?).ok()?;
-    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let unsigned = text.trim_prefix('-');
     if unsigned.is_empty() || unsigned.bytes().any(|byte| !byte.is_ascii_digit()) {
         return None;
     }

@@ -1,6 +1,5 @@
 //! An OpenID provider on the loopback interface, whose answers a test chooses.
 
-use std::convert::Infallible;
 use std::sync::{Arc, LazyLock, Mutex};
 
 use aws_lc_rs::hmac;
@@ -107,7 +106,7 @@ impl MockProvider {
 async fn respond(
     scenario: Arc<Mutex<Scenario>>,
     request: Request<Incoming>,
-) -> Result<Response<String>, Infallible> {
+) -> Result<Response<String>, !> {
     let (head, form) = request.into_parts();
     let form = form.collect().await.unwrap().to_bytes();
     let authorization = head

@@ -166,7 +166,7 @@ pub(super) fn matches(list: &[ClientPattern], client: IpAddr, names: &ClientName
 impl ClientName {
     /// Parses a host name. Addresses and incomplete addresses are refused.
     pub fn parse(text: &str) -> Result<Self, ClientPatternError> {
-        let text = text.strip_suffix('.').unwrap_or(text);
+        let text = text.trim_suffix('.');
         let in_label = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         let is_label = |label: &str| {
             (1..=MAX_LABEL_BYTES).contains(&label.len())

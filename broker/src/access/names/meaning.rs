@@ -102,7 +102,6 @@ fn in_any_case<T, E>(
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use super::{Identity, Meaning};
 
@@ -116,7 +115,7 @@ mod tests {
         ];
         let find = |is_wanted: &dyn Fn(&(&str, u32)) -> bool| {
             let found = known.iter().find(|one| is_wanted(one));
-            Ok::<_, Infallible>(found.map(|(_, id)| Identity {
+            Ok::<_, !>(found.map(|(_, id)| Identity {
                 id: *id,
                 members: Vec::new(),
             }))

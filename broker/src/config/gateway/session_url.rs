@@ -44,7 +44,7 @@ impl SessionUrl {
             username: None,
             password: None,
         };
-        if let Ok(number) = text.strip_prefix(':').unwrap_or(text).parse() {
+        if let Ok(number) = text.trim_prefix(':').parse() {
             let account = String::new();
             return Ok(without_login(SessionAddress::Display { number, account }));
         }

@@ -137,7 +137,7 @@ fn commented(text: &str) -> Vec<(String, String, usize)> {
     let mut section = String::new();
     let mut keys = Vec::new();
     for (idx, line) in text.lines().enumerate() {
-        let bare = line.strip_prefix('#').unwrap_or(line);
+        let bare = line.trim_prefix('#');
         if let Some((name, _)) = bare.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             name.clone_into(&mut section);
         } else if let Some((key, _)) = bare.split_once('=').filter(|_| line.starts_with('#')) {
@@ -156,7 +156,7 @@ fn commented(text: &str) -> Vec<(String, String, usize)> {
 fn switched_on(text: &str, idx: usize, section: &str, value: Option<&str>) -> String {
     let header = format!("#[{section}]");
     let lines = text.lines().enumerate().map(|(at, line)| {
-        let bare = line.strip_prefix('#').unwrap_or(line);
+        let bare = line.trim_prefix('#');
         match value {
             Some(value) if at == idx => {
                 let (key, _) = bare.split_once('=').unwrap();

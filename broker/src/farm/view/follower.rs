@@ -1,7 +1,6 @@
 //! Keeps the watch stream of one server open: directly if that is possible, and otherwise through another broker. Also
 //! measures the round trip of that connection.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,7 +128,7 @@ impl Follower {
 
     /// Measures the round trip, and repeats that while it is long. A server that was near and misses a deadline is measured
     /// again, too, because the doubt leads to a new stream.
-    async fn measure(&self, link: &AgentLink) -> Infallible {
+    async fn measure(&self, link: &AgentLink) -> ! {
         loop {
             // A busy host or a lost packet only make a call slower, so the shortest one counts.
             let mut shortest = Duration::MAX;
@@ -142,7 +141,7 @@ impl Follower {
                 self.send(FarmEvent::Timed(link.node().clone(), timing))
                     .await;
                 if shortest < NEAR {
-                    return pending().await;
+                    pending::<!>().await;
                 }
             }
             sleep(MEASURE_PAUSE).await;

@@ -50,9 +50,7 @@ fn parameter<'a>(parameters: &'a [u8], wanted: &[u8]) -> Option<&'a [u8]> {
         .split(|&b| b == b';')
         .filter_map(|parameter| split_once(parameter.trim_ascii(), b"="))
         .find(|(name, _)| name.trim_ascii().eq_ignore_ascii_case(wanted))?;
-    let unquoted = value
-        .strip_prefix(b"\"")
-        .and_then(|value| value.strip_suffix(b"\""));
+    let unquoted = value.strip_circumfix(b"\"", b"\"");
     Some(unquoted.unwrap_or(value))
 }
 

@@ -264,11 +264,7 @@ impl Connection {
 }
 
 impl HttpServer {
-    async fn answer(
-        &self,
-        peer: Peer,
-        mut request: hyper::Request<Body>,
-    ) -> Result<Response, std::convert::Infallible> {
+    async fn answer(&self, peer: Peer, mut request: hyper::Request<Body>) -> Result<Response, !> {
         let headers = request.headers();
         let named_by_headers = match peer {
             Peer::Tcp(peer) => {

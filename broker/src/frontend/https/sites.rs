@@ -62,7 +62,7 @@ impl Sites {
                 None => return failure(StatusCode::NOT_FOUND).into_response(),
             }
         }
-        // The error type of a `Router` is `Infallible`, so this pattern always matches.
+        // The error type of a `Router` is `!`, so this pattern always matches.
         let Ok(response) = site.app.clone().oneshot(request).await;
         response
     }

@@ -1,5 +1,3 @@
-use std::convert::Infallible;
-
 use super::{Names, RETRY_INTERVAL};
 use crate::access::names::{Identity, Meaning};
 use crate::access::system::{Answer, Kind};
@@ -10,7 +8,7 @@ fn answer(id: Option<u32>) -> Answer {
         id,
         members: Vec::new(),
     });
-    let by_name = |_: &str| Ok::<_, Infallible>(group.clone());
+    let by_name = |_: &str| Ok::<_, !>(group.clone());
     Answer {
         meaning: Meaning::of("staff", by_name, |_| Ok(None)).unwrap(),
         is_certain: true,

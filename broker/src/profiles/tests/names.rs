@@ -1,8 +1,6 @@
 //! Tests of how people write users and groups into ACLs: who gets the profile, and which warning tells the
 //! author what is wrong.
 
-use std::convert::Infallible;
-
 use super::{CLIENT, texts};
 use crate::access::acl::{Asker, ClientNames};
 use crate::access::names::{Identity, ListedNames, Meaning, normal_form};
@@ -41,11 +39,11 @@ impl Host {
                 Self::Files | Self::NoAccounts => wanted.to_owned(),
                 Self::Directory => {
                     let wanted = wanted.to_lowercase();
-                    let name = wanted.strip_suffix("@corp.example").unwrap_or(&wanted);
-                    name.strip_prefix("corp\\").unwrap_or(name).to_owned()
+                    let name = wanted.trim_suffix("@corp.example");
+                    name.trim_prefix("corp\\").to_owned()
                 }
             };
-            Ok::<_, Infallible>(self.find(kind, |name, _| name == plain))
+            Ok::<_, !>(self.find(kind, |name, _| name == plain))
         };
         let by_id = |wanted| Ok(self.find(kind, |_, id| id == wanted));
         Meaning::of(entry, by_name, by_id).unwrap_or_else(|never| match never {})

@@ -1,6 +1,5 @@
 //! Performs the actions of a selection.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
@@ -238,7 +237,7 @@ impl<'a> Performer<'_, 'a> {
     }
 
     /// Doubts the link to an agent that is late, so that a relay is found if only the link is broken.
-    async fn doubt_if_late(&self, server: MeshServer<'_>) -> Infallible {
+    async fn doubt_if_late(&self, server: MeshServer<'_>) -> ! {
         sleep(server.view.response_time.deadline()).await;
         info!(user = %self.applicant.user, node = %server.view.node, "waiting for the busy server with the user's session");
         server.link.doubt();

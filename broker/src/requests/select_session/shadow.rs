@@ -145,7 +145,6 @@ const SEARCH_TIME: Duration = Duration::from_secs(8);
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::future::pending;
 
     use futures_util::FutureExt as _;
@@ -180,7 +179,7 @@ mod tests {
                     if answer == '?' {
                         pending::<()>().await;
                     }
-                    Ok::<_, Infallible>(Ok(desktops))
+                    Ok::<_, !>(Ok(desktops))
                 };
                 (host, answer)
             });

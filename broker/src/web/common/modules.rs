@@ -87,8 +87,7 @@ fn append(name: &'static str, appended: &mut BTreeSet<&'static str>, script: &mu
 
 /// Returns the names in their braces, and the path.
 fn parse_import(line: &str) -> Option<(&str, &str)> {
-    line.strip_prefix("import ")?
-        .strip_suffix("\";")?
+    line.strip_circumfix("import ", "\";")?
         .split_once(" from \"")
 }
 

@@ -99,7 +99,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(360);
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::time::Duration;
 
     use axum::body::Body;
@@ -142,7 +141,7 @@ mod tests {
         let page = Router::new()
             .fallback(log_in)
             .layer(middleware::from_fn(protect));
-        let endless = Body::from_stream(stream::pending::<Result<String, Infallible>>());
+        let endless = Body::from_stream(stream::pending::<Result<String, !>>());
         let large = Body::from("x".repeat(MAX_FORM_BYTES + 1));
         for (form, status, seconds) in [
             (Body::from("user=ann"), 200, 300),

@@ -5,7 +5,6 @@
 mod error;
 mod methods;
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -251,7 +250,7 @@ impl Output {
     }
 
     /// Keeps the output for later, as long as there is room. Never returns.
-    async fn collect(&mut self) -> Infallible {
+    async fn collect(&mut self) -> ! {
         while self.unread.len() < 2 * WINDOW_BYTES as usize
             && let Some(bytes) = self.next().await
         {

@@ -8,7 +8,7 @@ use crate::frontend::golden;
 /// Returns the IDs of the profiles in an answer.
 fn ids(body: &str) -> Vec<&str> {
     let lines = body.lines();
-    let ids = lines.filter_map(|line| line.strip_prefix('[')?.strip_suffix(']'));
+    let ids = lines.filter_map(|line| line.strip_circumfix('[', ']'));
     ids.collect()
 }
 

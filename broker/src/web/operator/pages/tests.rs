@@ -23,7 +23,7 @@ fn frame() -> Frame {
 }
 
 fn server(node: &str, state: &str, counts: (u32, u32), loads: (u32, u32), since: u64) -> Server {
-    let loads = Some(loads).filter(|_| state != "down");
+    let loads = (state != "down").then_some(loads);
     Server {
         node: node.to_owned(),
         agent: "10.0.0.21:7464".to_owned(),
