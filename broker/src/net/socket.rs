@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use runtime::socket::{BindError, LocalSocket, pause_after};
 use rustix::net::Shutdown;
 use rustix::net::sockopt::set_socket_reuseaddr;
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -117,6 +119,20 @@ impl Socket {
         }
     }
 
+    /// Makes the kernel refuse new clients for good. Those that are in the queue or in their TCP handshake can still be
+    /// accepted. Returns `false` if that is impossible: for sockets that are not our own TCP ports, and before Linux 5.7.
+    pub(crate) fn refuse_new_clients(&self) -> bool {
+        let Self::Tcp(listener) = self else {
+            return false;
+        };
+        // A listener that is bound to an interface gets only that interface's clients. This call also serves IPv6.
+        // A socket filter could drop SYNs instead, but newer kernels require CAP_NET_ADMIN for one.
+        SockRef::from(listener)
+            .bind_device_by_index_v4(NO_INTERFACE)
+            .inspect_err(|error| debug!(%error, "the port accepts clients until it is closed"))
+            .is_ok()
+    }
+
     /// Refuses connections until `end`. Sockets that other programs watch have to stay open, so their connections are
     /// closed at once instead.
     pub(crate) async fn refuse_until(self, end: impl Future<Output = ()>) -> io::Result<Self> {
@@ -207,6 +223,9 @@ const LOW_PORT: &str = "ports below 1024 need a capability; \
 /// retry after a second, so it has room for a morning rush or a flood. The kernel may lower the
 /// value to net.core.somaxconn.
 const BACKLOG: u32 = 4096;
+
+/// The highest index that a network interface could have. The kernel counts them from 1.
+const NO_INTERFACE: Option<NonZeroU32> = NonZeroU32::new(i32::MAX.cast_unsigned());
 
 #[cfg(test)]
 mod tests {

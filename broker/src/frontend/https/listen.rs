@@ -88,18 +88,19 @@ impl HttpServer {
             };
             tokio::join!(
                 pausing,
-                self.accept(&socket, tls.as_ref(), &pause, &mut running)
+                self.accept(&socket, tls.as_ref(), &pause, &stop, &mut running)
             );
         }
         drop(socket);
         end_all(running, grace).await;
     }
 
-    /// Accepts connections until `stop`, which also ends them.
+    /// Accepts connections until `pause`, which also ends them. After `stop`, the pause is final.
     async fn accept(
         &self,
         socket: &Socket,
         tls: Option<&TlsAcceptor>,
+        pause: &CancellationToken,
         stop: &CancellationToken,
         running: &mut JoinSet<()>,
     ) {
@@ -122,7 +123,7 @@ impl HttpServer {
             let connection = Connection {
                 peer,
                 permit,
-                stop: stop.clone(),
+                stop: pause.clone(),
                 server: self.clone(),
             };
             while running.try_join_next().is_some() {}
@@ -133,13 +134,19 @@ impl HttpServer {
                 self.connections.wait_for_room().await;
                 socket.accept().await
             };
-            match stop.run_until_cancelled(accept).await {
+            match pause.run_until_cancelled(accept).await {
                 Some(accepted) => start(accepted),
                 None => break,
             }
         }
-        // Closing the socket makes the kernel reset connections that are not accepted yet.
-        let end = Instant::now() + LAST_ACCEPT;
+        // Closing the socket makes the kernel reset connections that are not accepted yet. Clients try the next
+        // address only after a refusal.
+        let wait = if stop.is_cancelled() && socket.refuse_new_clients() {
+            TCP_HANDSHAKE_TIMEOUT
+        } else {
+            LAST_ACCEPT
+        };
+        let end = Instant::now() + wait;
         while let Ok(accepted) = timeout_at(end, socket.accept()).await {
             start(accepted);
         }
@@ -343,6 +350,9 @@ const MIN_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// microseconds to notice them.
 const LAST_ACCEPT: Duration = Duration::from_millis(10);
 
+/// Time for the TCP handshakes that have begun when the replica stops: a round trip to another continent.
+const TCP_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// Time for the first request of a new connection while the replica stops. Clients send it at once.
 const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -354,12 +364,15 @@ const MAX_HEAD_BYTES: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {
+    use std::io::{ErrorKind, Read as _, Write as _};
+    use std::pin::pin;
     use std::sync::Arc;
     use std::time::Duration;
 
     use axum::Router;
     use axum::extract::Request;
     use axum::routing::{get, post};
+    use futures_util::FutureExt as _;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
     use tokio::net::TcpStream;
     use tokio::sync::watch;
@@ -413,6 +426,31 @@ mod tests {
             answer
         };
         assert_eq!(tokio::join!(serving, asking).1, "");
+    }
+
+    #[tokio::test]
+    async fn stop_answers_waiting_clients_and_refuses_later_ones() {
+        // No other test uses this address.
+        let socket = Socket::bind_tcp(([127, 38, 0, 7], 0).into()).unwrap();
+        let address = socket.tcp_address().unwrap();
+        let stop = CancellationToken::new();
+        let grace = UNFINISHED_TIMEOUT;
+        let mut serving = pin!(server().serve(socket, None, stop.clone(), grace));
+        assert_eq!(serving.as_mut().now_or_never(), None);
+        // These clients block, so the server runs only when it is polled.
+        let mut early = std::net::TcpStream::connect(address).unwrap();
+        let request = b"POST /body HTTP/1.0\r\nContent-Length: 2\r\n\r\nhi";
+        early.write_all(request).unwrap();
+
+        stop.cancel();
+        assert_eq!(serving.as_mut().now_or_never(), None);
+
+        let late = std::net::TcpStream::connect(address).unwrap_err();
+        assert_eq!(late.kind(), ErrorKind::ConnectionRefused);
+        serving.await;
+        let mut answer = String::new();
+        early.read_to_string(&mut answer).unwrap();
+        assert!(answer.ends_with("hi"), "{answer}");
     }
 
     #[tokio::test(start_paused = true)]
