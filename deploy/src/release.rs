@@ -364,8 +364,15 @@ mod tests {
     use clap::Parser;
     use clap::error::ErrorKind::{ArgumentConflict, MissingRequiredArgument};
 
-    use super::unless_recorded;
+    use super::{RUST, root, unless_recorded};
     use crate::Cli;
+
+    #[test]
+    fn manual_names_the_rust_of_releases() {
+        let manual = std::fs::read_to_string(root().join("docs/releases.md")).unwrap();
+        let command = format!("rustup toolchain install {RUST} ");
+        assert!(manual.contains(&command), "the manual lacks: {command}");
+    }
 
     #[test]
     fn step_runs_again_for_another_input_and_after_a_failure() {
