@@ -33,7 +33,6 @@ pub(super) fn names(raw: &RawConfig<'_>) -> Arc<[NamesOfKey]> {
 
 #[cfg(test)]
 mod tests {
-
     use crate::access::names::{Identity, Meaning};
     use crate::config::tests::parse;
 

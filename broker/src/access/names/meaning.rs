@@ -102,7 +102,6 @@ fn in_any_case<T, E>(
 
 #[cfg(test)]
 mod tests {
-
     use super::{Identity, Meaning};
 
     fn meaning(entry: &str) -> Meaning {
