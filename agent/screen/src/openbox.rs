@@ -22,7 +22,7 @@ use super::x11::{Display, root_of, title_of};
 x11rb::atom_manager! {
     Atoms: AtomsCookie {
         _NET_ACTIVE_WINDOW, _NET_CLIENT_LIST, _NET_FRAME_EXTENTS, _NET_MOVERESIZE_WINDOW, _NET_WM_NAME,
-        _NET_WORKAREA,
+        _NET_WM_WINDOW_TYPE, _NET_WM_WINDOW_TYPE_DIALOG, _NET_WORKAREA,
     }
 }
 
@@ -31,6 +31,16 @@ pub(crate) struct Openbox {
     x: RustConnection,
     root: Window,
     atoms: Atoms,
+}
+
+/// An event on the screen that bears on which window is active.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ScreenEvent {
+    Resized,
+    /// The session's client has asked Openbox to activate a main window.
+    ClientActivated(Window),
+    /// We have asked for that, or the client has for a dialog. Clicks and keys cause no request.
+    Activated(Window),
 }
 
 /// Returns Openbox when it manages the screen.
@@ -135,6 +145,43 @@ impl Openbox {
     pub(crate) fn skip_changes(&self) -> Result<()> {
         while self.x.poll_for_event()?.is_some() {}
         Ok(())
+    }
+
+    /// Makes [`Self::take_events`] return the events from now on.
+    pub(crate) fn watch_events(&self) -> Result<()> {
+        let events = ChangeWindowAttributesAux::new()
+            .event_mask(EventMask::STRUCTURE_NOTIFY | EventMask::SUBSTRUCTURE_NOTIFY);
+        Ok(self
+            .x
+            .change_window_attributes(self.root, &events)?
+            .check()?)
+    }
+
+    /// Returns the events since the last call, without waiting.
+    pub(crate) fn take_events(&self) -> Result<Vec<ScreenEvent>> {
+        let mut events = Vec::new();
+        while let Some(event) = self.x.poll_for_event()? {
+            events.push(match event {
+                Event::ConfigureNotify(changed) if changed.window == self.root => {
+                    ScreenEvent::Resized
+                }
+                Event::ClientMessage(request) if request.type_ == self.atoms._NET_ACTIVE_WINDOW => {
+                    let [source, ..] = request.data.as_data32();
+                    if source == FROM_PAGER || self.is_dialog(request.window) {
+                        ScreenEvent::Activated(request.window)
+                    } else {
+                        ScreenEvent::ClientActivated(request.window)
+                    }
+                }
+                _ => continue,
+            });
+        }
+        Ok(events)
+    }
+
+    fn is_dialog(&self, window: Window) -> bool {
+        let types = self.property(window, self.atoms._NET_WM_WINDOW_TYPE);
+        matches!(types, Ok(Some(types)) if types.contains(&self.atoms._NET_WM_WINDOW_TYPE_DIALOG))
     }
 
     /// Openbox leaves a dialog as large as it was on a larger screen, with its buttons out of reach.

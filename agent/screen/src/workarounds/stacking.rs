@@ -3,20 +3,21 @@
 //! Symptom: after a resume, the window that the user has worked in is covered, and keys go to another one. Affects
 //! x2goagent 3.5.99 and x2gokdrive 0.0.0.3.
 
+use std::collections::HashSet;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
 use proto::SessionKind;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use x11rb::CURRENT_TIME;
 use x11rb::protocol::xproto::{
     AtomEnum, ConfigureWindowAux, ConnectionExt as _, InputFocus, Window,
 };
 use x11rb::rust_connection::RustConnection;
 
-use crate::openbox::Openbox;
+use crate::openbox::{Openbox, ScreenEvent};
 use crate::x11::{Display, managed_windows, title_of};
 
 /// What is known of the order before a resume.
@@ -111,6 +112,7 @@ fn activate_until_settled(openbox: &Openbox, title: &str) -> Result<()> {
 }
 
 /// Starts a thread that keeps the focus of a KDrive session on the screen's active window, until the screen is closed.
+/// It also applies the [`ActivationGuard`].
 ///
 /// The client of KDrive reports a window as focused if it has ever had the focus. Whenever it reports a move or a new
 /// order, KDrive gives the focus to that window.
@@ -119,15 +121,83 @@ fn activate_until_settled(openbox: &Openbox, title: &str) -> Result<()> {
 pub(crate) fn follow_active_window(screen: Display, session: Display) {
     thread::spawn(move || -> Result<()> {
         let (openbox, session) = (Openbox::connect(&screen)?, session.connect()?);
+        openbox.watch_events()?;
+        let mut guard = ActivationGuard::new(openbox.windows()?, Instant::now());
         loop {
-            if let Some(active) = openbox.active_window()? {
+            // In this order, the events include each request that has led to `active`.
+            let (active, events) = (openbox.active_window()?, openbox.take_events()?);
+            if let Some(wanted) = guard.update(active, &events, Instant::now()) {
+                openbox.activate(wanted)?;
+            } else if let Some(active) = active {
                 let _has_gone = openbox
                     .title(active)
                     .and_then(|title| focus(&session, &title));
             }
+            if !events.is_empty() {
+                guard.forget_closed(&openbox.windows()?);
+            }
             thread::sleep(FOCUS_PAUSE);
         }
     });
+}
+
+/// Decides which activations by the client of KDrive are undone.
+///
+/// That client activates the window that it takes for the lowest as soon as KDrive reports another one below it. That is
+/// right if a program has raised its window. But after a resume, the two can disagree about the order, and each resize
+/// makes them compare it again.
+///
+/// Symptom: shortly after a resume or a resize, another window comes to the front. Affects x2gokdriveclient 0.0.0.1.
+struct ActivationGuard {
+    wanted: Option<Window>,
+    /// The client also activates each new window, once.
+    known: HashSet<Window>,
+    guarded_until: Instant,
+}
+
+impl ActivationGuard {
+    fn new(windows: Vec<Window>, now: Instant) -> Self {
+        Self {
+            wanted: None,
+            known: HashSet::from_iter(windows),
+            guarded_until: now + GUARD_TIME,
+        }
+    }
+
+    /// Returns the window to activate again, if any.
+    fn update(
+        &mut self,
+        active: Option<Window>,
+        events: &[ScreenEvent],
+        now: Instant,
+    ) -> Option<Window> {
+        let mut last_requested = None;
+        for &event in events {
+            match event {
+                ScreenEvent::Resized => self.guarded_until = now + GUARD_TIME,
+                ScreenEvent::ClientActivated(window) => {
+                    if self.known.insert(window) || now >= self.guarded_until {
+                        self.wanted = Some(window);
+                    }
+                    last_requested = Some(window);
+                }
+                ScreenEvent::Activated(window) => {
+                    self.wanted = Some(window);
+                    last_requested = Some(window);
+                }
+            }
+        }
+        let Some(requested) = last_requested else {
+            // No window is active while the focus moves.
+            self.wanted = active.or(self.wanted);
+            return None;
+        };
+        self.wanted.filter(|wanted| *wanted != requested)
+    }
+
+    fn forget_closed(&mut self, open: &[Window]) {
+        self.known.retain(|window| open.contains(window));
+    }
 }
 
 /// Only the title tells which window of the session a window of the screen shows.
@@ -157,8 +227,62 @@ fn focused_title(x: &RustConnection) -> Result<String> {
 
 /// No event tells when the client has reported a window.
 const FOCUS_PAUSE: Duration = Duration::from_millis(150);
+/// KDrive and its client need a second or two to agree on the order, and more on a busy server. Meanwhile, a program can't
+/// bring an old window to the front.
+const GUARD_TIME: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Openbox takes some hundredths of a second for a window.
 const MAX_PAUSES: usize = 150;
 const SETTLED_PAUSES: usize = 15;
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::Instant;
+
+    use super::ScreenEvent::{Activated, ClientActivated, Resized};
+    use super::{ActivationGuard, GUARD_TIME, Window};
+
+    const EDITOR: Window = 1;
+    const TERMINAL: Window = 2;
+    const CLOCK: Window = 3;
+    const NEW: Window = 4;
+
+    #[test]
+    fn only_activations_of_old_windows_by_the_client_after_a_resume_or_resize_are_undone() {
+        let (soon, late) = (Duration::from_secs(1), GUARD_TIME);
+        let stolen = ClientActivated(TERMINAL);
+        for (after, events, expected) in [
+            (soon, &[stolen][..], Some(EDITOR)),
+            (soon, &[stolen, ClientActivated(CLOCK)], Some(EDITOR)),
+            (late, &[Resized, stolen], Some(EDITOR)),
+            (soon, &[Activated(CLOCK), stolen], Some(CLOCK)),
+            (soon, &[ClientActivated(NEW), stolen], Some(NEW)),
+            (late, &[stolen], None),
+            (soon, &[], None),
+            (soon, &[ClientActivated(EDITOR)], None),
+            (soon, &[ClientActivated(NEW)], None),
+            (soon, &[Activated(TERMINAL), stolen], None),
+            (soon, &[stolen, Activated(CLOCK)], None),
+        ] {
+            let resumed = Instant::now();
+            let mut guard = ActivationGuard::new(vec![EDITOR, TERMINAL, CLOCK], resumed);
+            assert_eq!(guard.update(Some(EDITOR), &[], resumed), None);
+            let undone = guard.update(Some(TERMINAL), events, resumed + after);
+            assert_eq!(undone, expected, "{events:?} after {after:?}");
+        }
+    }
+
+    #[test]
+    fn window_that_the_user_has_clicked_is_kept() {
+        let now = Instant::now();
+        let mut guard = ActivationGuard::new(vec![EDITOR, TERMINAL, CLOCK], now);
+        for active in [Some(EDITOR), Some(CLOCK), None] {
+            assert_eq!(guard.update(active, &[], now), None);
+        }
+        let undone = guard.update(Some(TERMINAL), &[ClientActivated(TERMINAL)], now);
+        assert_eq!(undone, Some(CLOCK));
+    }
+}
