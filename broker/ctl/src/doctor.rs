@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::{Command, Output};
-use std::sync::mpsc;
-use std::thread;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -23,6 +21,7 @@ use proto::{Code, Findings, Problem, Subject};
 use provision::Host;
 use provision::systemd::{self, AGENT_UNIT, UnitState};
 use runtime::AgentAccount;
+use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::farm::{Client, FarmStatus, Selection};
@@ -217,22 +216,25 @@ async fn stopped_unit(host: &Host, unit: &str) -> Result<Option<Problem>> {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "an operator waits for the answers of these programs"
+    reason = "the agent needs the operator's environment, and runs with a deadline"
 )]
-fn run_program(program: &str, arguments: &[&str]) -> Result<Output> {
-    let mut command = Command::new(program);
-    command.args(arguments);
-    let (sender, result) = mpsc::channel();
-    thread::spawn(move || sender.send(command.output()));
-    result
-        .recv_timeout(PROGRAM_TIMEOUT)
+fn run_agent(arguments: &[&str]) -> Result<Output> {
+    let mut command = Command::new(AGENT);
+    command.args(arguments).stdin(Stdio::null());
+    run_program(command, PROGRAM_TIMEOUT)
+}
+
+/// Kills the program after `limit`. Does not wait for its end then, which a hanging disk can delay for ever.
+fn run_program(mut command: Command, limit: Duration) -> Result<Output> {
+    let program = command.as_std().get_program().display().to_string();
+    block_on(async { timeout(limit, command.kill_on_drop(true).output()).await })?
         .with_context(|| format!("{program} does not end; a disk or the name service may hang"))?
         .with_context(|| format!("{program} can't be started"))
 }
 
 /// Runs the checks of the agent of this X2Go server, which this crate does not contain.
 fn check_agent() -> Result<Findings> {
-    let checked = run_program(AGENT, &["--check", "--json"])?;
+    let checked = run_agent(&["--check", "--json"])?;
     if checked.status.code() == Some(USAGE_ERROR) {
         return check_older_agent();
     }
@@ -242,7 +244,7 @@ fn check_agent() -> Result<Findings> {
 
 /// Agents up to 0.2.0 only print sentences. The packages allow such an agent beside a newer `x2gobrokerctl`.
 fn check_older_agent() -> Result<Findings> {
-    let checked = run_program(AGENT, &["--check"])?;
+    let checked = run_agent(&["--check"])?;
     ensure!(checked.status.success(), one_line(&checked.stderr));
     let note = one_line(&checked.stdout);
     Ok(Findings {
@@ -357,10 +359,25 @@ const AGENT: &str = "/usr/sbin/x2gobroker-agentd";
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+    use std::time::Duration;
+
     use proto::operator::Server;
     use proto::{Code, Problem};
 
-    use super::{server_problem, without_duplicates};
+    use super::{run_program, server_problem, without_duplicates};
+
+    #[test]
+    fn program_that_misses_its_deadline_is_killed() {
+        // The pipe ends when the shell does.
+        let (reader, writer) = io::pipe().unwrap();
+        let mut shell = runtime::program::isolated("sh");
+        shell.kill_on_drop(false).stdin(writer);
+        shell.args(["-c", "sleep 10 <&-; echo survived >&0"]);
+        let error = run_program(shell, Duration::from_millis(1)).unwrap_err();
+        assert!(error.to_string().starts_with("sh does not end"), "{error}");
+        assert_eq!(io::read_to_string(reader).unwrap(), "");
+    }
 
     #[test]
     fn problem_that_the_farm_also_reports_keeps_its_local_details() {
