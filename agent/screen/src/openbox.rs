@@ -21,8 +21,8 @@ use super::x11::{Display, root_of, title_of};
 
 x11rb::atom_manager! {
     Atoms: AtomsCookie {
-        _NET_ACTIVE_WINDOW, _NET_CLIENT_LIST, _NET_FRAME_EXTENTS, _NET_MOVERESIZE_WINDOW, _NET_WM_NAME,
-        _NET_WM_WINDOW_TYPE, _NET_WM_WINDOW_TYPE_DIALOG, _NET_WORKAREA,
+        _NET_ACTIVE_WINDOW, _NET_CLIENT_LIST, _NET_CLIENT_LIST_STACKING, _NET_FRAME_EXTENTS, _NET_MOVERESIZE_WINDOW,
+        _NET_WM_NAME, _NET_WM_WINDOW_TYPE, _NET_WM_WINDOW_TYPE_DIALOG, _NET_WORKAREA,
     }
 }
 
@@ -90,6 +90,12 @@ impl Openbox {
     pub(crate) fn windows(&self) -> Result<Vec<Window>> {
         Ok(self
             .property(self.root, self.atoms._NET_CLIENT_LIST)?
+            .unwrap_or_default())
+    }
+
+    pub(crate) fn windows_from_bottom(&self) -> Result<Vec<Window>> {
+        Ok(self
+            .property(self.root, self.atoms._NET_CLIENT_LIST_STACKING)?
             .unwrap_or_default())
     }
 

@@ -63,6 +63,12 @@ impl<'a> Desktop<'a> {
             }
             is_editor
         });
+        // KDrive has one frame buffer, so each window of its client shows the session's topmost one.
+        if self.environment == Environment::ApplicationOnKDrive
+            && matches!(client, Client::Browser(_))
+        {
+            self.wait_for("top", |title| title.ends_with("Mousepad"));
+        }
         let word = format!("word{}.", self.editor.len());
         client.type_text(&word);
         self.editor += &word;

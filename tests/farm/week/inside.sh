@@ -59,6 +59,7 @@ screen)
     fi
     ;;
 focus) xdotool getwindowfocus getwindowname ;;
+top) xwininfo -root -children | grep -oP '"\K(bash|clock|[^"]* - Mousepad)(?=":)' | head -n 1 ;;
 editor) python3 /lab/editor.py ;;
 lines) wc -l <lines ;;
 size) xwininfo -root | grep -oP 'geometry \K\d+x\d+' ;;

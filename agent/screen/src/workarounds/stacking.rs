@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 use x11rb::CURRENT_TIME;
 use x11rb::protocol::xproto::{
-    AtomEnum, ConfigureWindowAux, ConnectionExt as _, InputFocus, Window,
+    AtomEnum, ConfigureWindowAux, ConnectionExt as _, InputFocus, StackMode, Window,
 };
 use x11rb::rust_connection::RustConnection;
 
@@ -112,7 +112,7 @@ fn activate_until_settled(openbox: &Openbox, title: &str) -> Result<()> {
 }
 
 /// Starts a thread that keeps the focus of a KDrive session on the screen's active window, until the screen is closed.
-/// It also applies the [`ActivationGuard`].
+/// It also applies the [`ActivationGuard`], and uncovers that window in the session, see [`Covered`].
 ///
 /// The client of KDrive reports a window as focused if it has ever had the focus. Whenever it reports a move or a new
 /// order, KDrive gives the focus to that window.
@@ -123,15 +123,28 @@ pub(crate) fn follow_active_window(screen: Display, session: Display) {
         let (openbox, session) = (Openbox::connect(&screen)?, session.connect()?);
         openbox.watch_events()?;
         let mut guard = ActivationGuard::new(openbox.windows()?, Instant::now());
+        let mut watch = CoverWatch::default();
         loop {
             // In this order, the events include each request that has led to `active`.
             let (active, events) = (openbox.active_window()?, openbox.take_events()?);
             if let Some(wanted) = guard.update(active, &events, Instant::now()) {
                 openbox.activate(wanted)?;
             } else if let Some(active) = active {
-                let _has_gone = openbox
-                    .title(active)
-                    .and_then(|title| focus(&session, &title));
+                let _has_gone = openbox.title(active).and_then(|title| {
+                    focus(&session, &title)?;
+                    let on_screen = openbox.windows_from_bottom()?;
+                    // Dialogs and toolboxes stay above the active window.
+                    let covered = if on_screen.last() == Some(&active) {
+                        Covered::find(&session, &title, on_screen.len())?
+                    } else {
+                        None
+                    };
+                    if let Some(covered) = watch.lasting(covered) {
+                        guard.renew(Instant::now());
+                        covered.uncover(&session)?;
+                    }
+                    Ok(())
+                });
             }
             if !events.is_empty() {
                 guard.forget_closed(&openbox.windows()?);
@@ -164,6 +177,10 @@ impl ActivationGuard {
         }
     }
 
+    fn renew(&mut self, now: Instant) {
+        self.guarded_until = now + GUARD_TIME;
+    }
+
     /// Returns the window to activate again, if any.
     fn update(
         &mut self,
@@ -174,7 +191,7 @@ impl ActivationGuard {
         let mut last_requested = None;
         for &event in events {
             match event {
-                ScreenEvent::Resized => self.guarded_until = now + GUARD_TIME,
+                ScreenEvent::Resized => self.renew(now),
                 ScreenEvent::ClientActivated(window) => {
                     if self.known.insert(window) || now >= self.guarded_until {
                         self.wanted = Some(window);
@@ -197,6 +214,64 @@ impl ActivationGuard {
 
     fn forget_closed(&mut self, open: &[Window]) {
         self.known.retain(|window| open.contains(window));
+    }
+}
+
+/// A window of the session that is on top on the screen, but lies below others in the session.
+///
+/// KDrive has one frame buffer, and its order can differ from the client's after a resume or when a window has opened.
+///
+/// Symptom: the active window shows the picture of another one. Affects x2gokdriveclient 0.0.0.1.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Covered {
+    window: Window,
+    /// From the top, without menus.
+    by: Vec<Window>,
+}
+
+impl Covered {
+    fn find(x: &RustConnection, title: &str, n_on_screen: usize) -> Result<Option<Self>> {
+        let windows = managed_windows(x)?;
+        // The client has yet to show a new window, and would hide it if it were covered.
+        if windows.len() > n_on_screen {
+            return Ok(None);
+        }
+        let mut by = Vec::new();
+        for window in windows.into_iter().rev() {
+            if title_of(x, window)? == title {
+                return Ok((!by.is_empty()).then_some(Self { window, by }));
+            }
+            by.push(window);
+        }
+        Ok(None)
+    }
+
+    fn uncover(self, x: &RustConnection) -> Result<()> {
+        let below = ConfigureWindowAux::new()
+            .sibling(self.window)
+            .stack_mode(StackMode::BELOW);
+        for other in self.by.into_iter().rev() {
+            x.configure_window(other, &below)?.check()?;
+        }
+        Ok(())
+    }
+}
+
+/// Gives the client time to activate a window that a program has raised.
+#[derive(Default)]
+struct CoverWatch {
+    last: Option<Covered>,
+    n_repeats: usize,
+}
+
+impl CoverWatch {
+    /// Returns `found` if it has stayed the same for [`COVERED_PAUSES`] calls.
+    fn lasting(&mut self, found: Option<Covered>) -> Option<Covered> {
+        if found != self.last {
+            (self.last, self.n_repeats) = (found, 0);
+        }
+        self.n_repeats += 1;
+        self.last.take_if(|_| self.n_repeats == COVERED_PAUSES)
     }
 }
 
@@ -230,6 +305,8 @@ const FOCUS_PAUSE: Duration = Duration::from_millis(150);
 /// KDrive and its client need a second or two to agree on the order, and more on a busy server. Meanwhile, a program can't
 /// bring an old window to the front.
 const GUARD_TIME: Duration = Duration::from_secs(10);
+/// About a second.
+const COVERED_PAUSES: usize = 7;
 const PAUSE: Duration = Duration::from_millis(20);
 /// Openbox takes some hundredths of a second for a window.
 const MAX_PAUSES: usize = 150;
@@ -243,7 +320,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::ScreenEvent::{Activated, ClientActivated, Resized};
-    use super::{ActivationGuard, GUARD_TIME, Window};
+    use super::{ActivationGuard, COVERED_PAUSES, CoverWatch, Covered, GUARD_TIME, Window};
 
     const EDITOR: Window = 1;
     const TERMINAL: Window = 2;
@@ -273,6 +350,24 @@ mod tests {
             let undone = guard.update(Some(TERMINAL), events, resumed + after);
             assert_eq!(undone, expected, "{events:?} after {after:?}");
         }
+    }
+
+    #[test]
+    fn window_is_uncovered_only_after_it_has_stayed_below_the_same_windows() {
+        let below = |other| {
+            Some(Covered {
+                window: EDITOR,
+                by: vec![other],
+            })
+        };
+        let mut watch = CoverWatch::default();
+        for found in [below(TERMINAL), None, below(TERMINAL), below(CLOCK)] {
+            for _ in 1..COVERED_PAUSES {
+                assert_eq!(watch.lasting(found.clone()), None);
+            }
+        }
+        assert_eq!(watch.lasting(below(CLOCK)), below(CLOCK));
+        assert_eq!(watch.lasting(below(CLOCK)), None);
     }
 
     #[test]
