@@ -28,6 +28,7 @@ fn clients_get_profiles_after_a_stop_a_lost_directory_and_a_power_cut() {
     wait_until_home();
     log_in_after(&lab, "no fault", || {});
     check_doctor(first, second);
+    wait_until_ready(second, "s1");
     wait_until_home();
     log_in_after(&lab, "a stop", || {
         shell(first, "systemctl stop x2gobroker-daemon");
@@ -74,6 +75,11 @@ fn set_up(lab: &Lab, brokers: [&Booted<'_>; 2], server: &Booted<'_>) {
     });
     allow_ssh(first, second);
     allow_ssh(second, first);
+    // The server has no MATE, and would be ready only until its agent has noticed that.
+    shell(
+        first,
+        "sed -i s/^command=MATE/command=TERMINAL/ /etc/x2go/broker/*profiles.conf",
+    );
     type_in(
         first,
         "x2gobroker-setup --name desktops.example.org --name broker1",
