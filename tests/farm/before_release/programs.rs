@@ -111,6 +111,48 @@ fn covered_windows_of_kdrive_are_back_after_each_resume() {
     }
 }
 
+/// KDrive has one frame buffer, so a dialog that is lowered in the session shows the picture of another window.
+#[test]
+#[ignore = "needs root and X2Go software; all"]
+fn dialog_on_kdrive_stays_above_its_window() {
+    let lab = up(1, 0);
+    let host = set_up_programs(&lab, "desktops-13");
+    host.prepare_for_kdrive();
+    let user = start_chromium(&lab);
+    user.does("click('Editor-kdrive'), see_window('Untitled')");
+    let display = display_of(&as_alice(&host, "x2golistsessions | cut -d '|' -f 2"));
+    // The order must last for longer than the second after which a covered window is uncovered.
+    let wait_until_on_top = |title: &str| {
+        let top = format!(
+            r#"runuser -l alice -c 'for _ in $(seq 30); do
+                DISPLAY=:{display} xwininfo -root -children | grep -oP "(second|Replace|Untitled 1 - Mousepad)(?=.: )" | head -n 1
+                sleep 0.1
+            done | uniq'"#
+        );
+        wait_for(&host, &top, |titles| titles == title);
+    };
+    let start = format!("DISPLAY=:{display} setsid --fork xterm -T second -e cat >/dev/null 2>&1");
+    as_alice(&host, &start);
+    user.does("see_window('second')");
+    let resume = "js('document.querySelector(`#leave`).click()'), devices.see_in_list('Suspended'), click('Resume'), desktop()";
+    let pick_editor = "js('[...document.querySelectorAll(`#windows button`)].find((it) => it.textContent.includes(`Untitled`)).click()')";
+
+    user.does(&format!(
+        "{pick_editor}, see_window('Untitled'), press('ctrl+r'), see_window('Replace')"
+    ));
+    wait_until_on_top("Replace");
+    // This raises the editor, until the client of KDrive raises the dialog again.
+    user.does("click_desktop(50, 600)");
+    wait_until_on_top("Replace");
+    user.does("click('second'), see_window('second')");
+    wait_until_on_top("second");
+    user.does(pick_editor);
+    wait_until_on_top("Replace");
+    user.does(resume);
+    wait_until_on_top("Replace");
+    user.does("see_window('Replace')");
+}
+
 fn minimise_in_x2go_client(host: &Host<'_>, user: &User<'_>) {
     let options = ["--no-menu", "--sessionid=Launcher"];
     let mut client = Desktop::log_in_with(host.lab, Login::new("alice", ""), &options).unwrap();
@@ -243,6 +285,7 @@ const SET_UP: &str = r#"
     done >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf <<END
 Launcher|/opt/launcher
 Launcher-kdrive|/opt/launcher|kdrive=true
+Editor-kdrive|mousepad|kdrive=true
 Silent|true
 Untidy|/opt/untidy
 Failing|timeout 3 sleep infinity
