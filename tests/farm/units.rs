@@ -438,11 +438,15 @@ const ALLOW_PORT: &str = "[Service]\nAmbientCapabilities=CAP_NET_BIND_SERVICE\n"
 /// systemd closes a socket unit for good after 200 connections in this interval, unless that is turned off.
 const LONG_INTERVAL: &str = "[Socket]\nTriggerLimitIntervalSec=1h\n";
 const LIMIT_DROP_IN: &str = "/etc/systemd/system/x2gobroker-task.socket.d/limit.conf";
+/// Ends when the tasks have ended, so that the next request does not wait behind them.
 const MANY_TASKS: &str = r"
 import socket
-for _ in range(201):
-    with socket.socket(socket.AF_UNIX) as agent:
-        agent.connect('/run/x2gobroker-task.sock')";
+agents = [socket.socket(socket.AF_UNIX) for _ in range(201)]
+for agent in agents:
+    agent.connect('/run/x2gobroker-task.sock')
+    agent.shutdown(socket.SHUT_WR)
+for agent in agents:
+    agent.makefile('rb').read()";
 const AS_AGENT: [&str; 6] = ["runuser", "-u", SERVICE, "--", "/usr/bin/python3", "-c"];
 /// Sends the request of the agent for a new session of alice.
 const START_SESSION: &str = r"
