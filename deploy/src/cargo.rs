@@ -76,6 +76,10 @@ pub(crate) fn without_crate_variables(mut command: Command) -> Command {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::fs;
+    use std::path::Path;
+
+    use serde_json::Value;
 
     use super::cargo;
     use crate::steps::root;
@@ -101,6 +105,38 @@ mod tests {
             let of_build = crates(build);
             let compiled_twice: Vec<_> = of_build.difference(&of_tests).collect();
             assert!(compiled_twice.is_empty(), "{build:?}: {compiled_twice:?}");
+        }
+    }
+
+    /// Returns the source of a module and its submodules, which are in `folder`.
+    fn source(file: &Path, folder: &Path) -> String {
+        let text = fs::read_to_string(file).expect(file.to_str().unwrap());
+        let declarations = text.lines().filter_map(|line| line.split_once("mod "));
+        let submodules = declarations
+            .filter_map(|(_, name)| name.strip_suffix(';'))
+            .map(|name| folder.join(name))
+            .map(|module| source(&module.with_extension("rs"), &module));
+        String::from_iter(submodules) + &text
+    }
+
+    /// Programs that are only a `main` have `test = false`, which saves a link for each.
+    #[test]
+    fn no_test_is_in_a_target_that_cargo_does_not_test() {
+        let mut metadata = cargo(&["metadata", "--no-deps", "--offline", "--format-version=1"]);
+        let done = metadata.current_dir(root()).output().unwrap();
+        let metadata: Value = serde_json::from_slice(&done.stdout).unwrap();
+        let packages = metadata["packages"].as_array().unwrap().iter();
+        let targets = packages.flat_map(|package| package["targets"].as_array().unwrap());
+        let untested = Vec::from_iter(targets.filter(|target| target["test"] == false));
+        assert!(!untested.is_empty());
+        for target in untested {
+            let file = Path::new(target["src_path"].as_str().unwrap());
+            let source = source(file, file.parent().unwrap());
+            assert!(
+                !source.contains("#[test]") && !source.contains("#[tokio::test"),
+                "cargo never runs the tests in {}; move them to the library",
+                file.display()
+            );
         }
     }
 }
