@@ -1,9 +1,12 @@
-//! Tests of a running agent over the network.
+//! Tests of a running agent over the network. The agent's other integration tests are modules, to save links.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod desktops;
 mod drained;
+mod postgres;
+mod program;
 mod proofs;
+mod session_database;
 mod tunnels;
 
 use std::fs;

@@ -1,15 +1,14 @@
 //! Generator and checks of x2gobroker-authservice(8).
 //!
 //! `tests/man.rs` covers the other pages. This one is separate because only this crate links libpam.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "../../../tests/man/notes.rs"]
+#[path = "../../../../tests/man/notes.rs"]
 mod notes;
-#[path = "../../../tests/man/program.rs"]
+#[path = "../../../../tests/man/program.rs"]
 mod program;
-#[path = "../../../tests/man/roff.rs"]
+#[path = "../../../../tests/man/roff.rs"]
 mod roff;
-#[path = "../../../tests/man/stored.rs"]
+#[path = "../../../../tests/man/stored.rs"]
 mod stored;
 
 use std::path::{Path, PathBuf};

@@ -3,11 +3,7 @@
 //!
 //! SQLite's locks belong to a process, so the writer must be a separate process. It is this test
 //! program again, running one of the helper "tests" below, which otherwise do nothing.
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test fails by panicking"
-)]
+#![expect(clippy::panic, reason = "a test fails by panicking")]
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -18,7 +14,7 @@ use agent::inventory::{DatabaseError, Locker, Reading, SessionDatabase};
 use proto::{NodeId, SessionRecord, SessionState};
 use rusqlite::Connection;
 
-const SCHEMA: &str = include_str!("../../tests/golden/x2goserver-sqlite.sql");
+const SCHEMA: &str = include_str!("../../../tests/golden/x2goserver-sqlite.sql");
 
 #[test]
 fn continuous_writer_never_fails_and_is_read_completely() {
@@ -240,7 +236,11 @@ impl Process {
     )]
     fn start_in_zone(name: &str, path: &Path, words: &str, zone: &str) -> Self {
         let child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", name, "--nocapture"])
+            .args([
+                "--exact",
+                &format!("session_database::{name}"),
+                "--nocapture",
+            ])
             .env(HELPER_PATH, path)
             .env(HELPER_WORDS, words)
             .env("TZ", zone)

@@ -1,5 +1,4 @@
 //! Session databases on a real PostgreSQL server: reading them, and moving them to SQLite.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::fs;

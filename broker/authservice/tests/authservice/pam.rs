@@ -1,7 +1,6 @@
 //! Tests of the authservice with real PAM. The accounts of `pam_unix` exist only in a private
 //! mount namespace.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![expect(
     clippy::disallowed_methods,
     reason = "the tests start the program under test"

@@ -1,5 +1,4 @@
 //! Tests of the options of `x2gobroker-agentd`.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fmt::Display;
 use std::fs::{File, Permissions};
