@@ -5,7 +5,7 @@
 
 target=$(realpath --canonicalize-missing "$1/usr/share/doc/x2gobroker-common")
 cd "${SOURCES:-$(dirname "$0")/..}" || exit
-for page in README.md SECURITY.md CONTRIBUTING.md docs/*.md; do
+for page in README.md CHANGELOG.md SECURITY.md CONTRIBUTING.md docs/*.md; do
     echo "$page"
     grep -o ']([^):#]*[)#]' "$page" | sed -n "s|^](\(..*\).\$|$(dirname "$page")/\1|p"
 done | xargs realpath --relative-to=. | sort -u | xargs -I FILE find FILE -type f | while read -r file; do

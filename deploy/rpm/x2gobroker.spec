@@ -269,4 +269,4 @@ done
 
 %changelog
 * Tue Jan 05 2027 x2gobroker as a mesh - %{version}-%{release}
-- See /usr/share/doc/x2gobroker-common/docs/upgrading.md.
+- See /usr/share/doc/x2gobroker-common/CHANGELOG.md.
