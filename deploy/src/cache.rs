@@ -185,7 +185,7 @@ fn size_limit(used: u64, free: u64) -> u64 {
 }
 
 /// A file that is missing or from the future has the highest age.
-fn age(file: &Path) -> Duration {
+pub(crate) fn age(file: &Path) -> Duration {
     let modified = fs::metadata(file).and_then(|file| file.modified()).ok();
     let age = modified.and_then(|time| time.elapsed().ok());
     age.unwrap_or(Duration::MAX)
@@ -219,7 +219,7 @@ fn report<T>(result: Result<T>) -> Option<T> {
 /// Other files in the folder are never deleted.
 const SUFFIX: &str = ".x2gobroker-cache";
 /// Tests then get Debian's updates.
-const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+pub(crate) const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Enough for the systems of all tiers, and within the quota of a repository on GitHub.
 const MAX_BYTES: u64 = 10_000_000_000;
 /// For `target` and the temporary files of tests.

@@ -19,15 +19,9 @@ pub(crate) fn commit(sources: &Path) -> Option<String> {
 /// The programs contain this ID, so other commits leave them as they are.
 pub(crate) fn commit_of_programs(sources: &Path) -> Option<String> {
     let log = ["log", "-1", "--abbrev=8", "--format=%h", "--"];
-    let ignored = [
-        ":!tests",
-        ":!docs",
-        ":!*.md",
-        ":!.ci",
-        ":!.config",
-        ":!.github",
-    ];
-    let id = git(sources, &[&log[..], &ignored].concat())?;
+    let ignored = TESTS_AND_DOCUMENTS.map(|folder| format!(":!{folder}"));
+    let ignored = ignored.each_ref().map(String::as_str);
+    let id = git(sources, &[&log[..], &ignored, &[":!*.md"]].concat())?;
     let is_dirty = commit(sources)?.ends_with("-dirty");
     Some(if is_dirty { id + "-dirty" } else { id })
 }
@@ -52,6 +46,19 @@ pub(crate) fn files(sources: &Path, commit: &str) -> Option<String> {
     git(sources, &["ls-tree", "-r", "--name-only", commit])
 }
 
+/// Returns the paths of the tracked files, and of the others that are not ignored.
+pub(crate) fn working_files(sources: &Path) -> Option<Vec<String>> {
+    let list = [
+        "ls-files",
+        "-z",
+        "--cached",
+        "--others",
+        "--exclude-standard",
+    ];
+    let paths = git(sources, &list)?;
+    Some(paths.split_terminator('\0').map(str::to_owned).collect())
+}
+
 /// Returns what git prints about these sources.
 fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
     // A source archive has no history. If it is in a folder of another repository, git would use that.
@@ -63,6 +70,10 @@ fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
     let done = git.output().ok().filter(|done| done.status.success())?;
     Some(String::from_utf8_lossy(&done.stdout).trim().to_owned())
 }
+
+/// The folders that change neither the programs nor what their packages do. The same holds for all Markdown files.
+pub(crate) const TESTS_AND_DOCUMENTS: [&str; 6] =
+    ["tests", "docs", "deploy/man", ".ci", ".config", ".github"];
 
 #[cfg(test)]
 mod tests {
@@ -83,6 +94,7 @@ mod tests {
             ("tests/farm.rs", false),
             ("docs/page.png", false),
             ("README.md", false),
+            ("deploy/man/x2gobroker.1", false),
             ("Cargo.lock", true),
         ] {
             let file = sources.join(path);

@@ -65,6 +65,17 @@ pub(crate) fn free_bytes(folder: &Path) -> Result<u64> {
     free.with_context(|| format!("df shows no free space for {}", folder.display()))
 }
 
+/// Returns the versions of the compilers and of the C library.
+pub(crate) fn toolchain() -> Result<Vec<String>> {
+    let version = |(program, option)| {
+        let version = Command::new(program).arg(option).output();
+        let version = version.with_context(|| format!("can't start {program}"))?;
+        Ok(String::from_utf8_lossy_owned(version.stdout))
+    };
+    let programs = [("rustc", "-vV"), ("cc", "--version"), ("ldd", "--version")];
+    programs.into_iter().map(version).collect()
+}
+
 /// Returns whether the C compiler finds libpam.
 pub(crate) fn can_link_pam() -> Result<bool> {
     let output = Command::new("cc")

@@ -3,8 +3,6 @@
 //! The steps run in a system with fixed tools and paths, see `deploy/release`, so the same commit and key give the
 //! same bytes.
 
-pub(crate) mod passed;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,7 +14,6 @@ use crate::package::{Format, fetch_novnc, materials, program_names, write_licenc
 use crate::repository::{Signer, Signing};
 use crate::steps::{empty_folder, root, run, say};
 use crate::{git, machine, test};
-use passed::Passed;
 
 /// The options of the command.
 #[derive(Debug, clap::Args)]
@@ -53,9 +50,7 @@ pub(crate) fn release(options: &Options) -> Result<()> {
     check_machine()?;
     let build = Build::of_last_commit()?;
     if options.tests_only {
-        // A record of its own, since the packages can be those of another commit.
-        let record = format!("{}-tests-only", build.commit);
-        build.test(build.passed(&record)?)?;
+        build.test()?;
         say("All tests have passed. For the release, run the command without --tests-only.");
         return Ok(());
     }
@@ -90,9 +85,7 @@ pub(crate) fn release(options: &Options) -> Result<()> {
         lint.args(["-e", "source/deploy/release/check-packages.sh", REPOSITORY]),
     )?;
     if !options.skip.contains(&Check::Tests) {
-        build
-            .test(build.passed(&build.commit)?)
-            .context("to continue at this commit, run the command again")?;
+        build.test().context("to continue, run the command again")?;
     }
 
     // Only a release that has passed its checks gets this name.
@@ -261,7 +254,7 @@ impl Build {
         let names = Vec::from_iter(program_names());
         fetch_novnc(&self.folder().join(&programs))?;
         write_licences(&self.folder().join(&programs), &[cpu])?;
-        let record = self.folder().join(&programs).join("commit");
+        let record = self.folder().join(&programs).join(COMMIT);
         unless_recorded(&record, self.commit_of_programs.as_bytes(), || {
             step("programs", "deploy/release/compile.sh", &names)
         })?;
@@ -280,19 +273,14 @@ impl Build {
         Ok(())
     }
 
-    fn test(&self, passed: Passed) -> Result<()> {
+    fn test(&self) -> Result<()> {
         let repository = self.folder().join(REPOSITORY);
         ensure!(
             repository.join("x2gobroker.tar.gz").exists(),
             "no unfinished release has left packages; run the command without --tests-only"
         );
         let shipped = self.folder().join(programs_for(std::env::consts::ARCH));
-        test::before_release(&repository, &shipped, passed)
-    }
-
-    fn passed(&self, record: &str) -> Result<Passed> {
-        let folder = self.dist.join("passed").join(env!("CARGO_PKG_VERSION"));
-        Passed::open(&folder, record)
+        test::before_release(&repository, &shipped, &identity(&repository, &shipped)?)
     }
 
     /// Adds the sources, also as a Debian package, the bill of materials, and the licences of the dependencies.
@@ -334,6 +322,21 @@ impl Build {
     }
 }
 
+/// Returns what determines a release, apart from its documents and the build ID of its packages: the commit of its
+/// programs, its key, its URL, and whether it has packages for arm64. With `--tests-only`, the workspace can be newer.
+fn identity(repository: &Path, shipped: &Path) -> Result<Vec<String>> {
+    let read = |file: PathBuf| {
+        fs::read_to_string(&file).with_context(|| format!("can't read {}", file.display()))
+    };
+    let packages = read(repository.join("apt/Packages"))?;
+    Ok(vec![
+        read(shipped.join(COMMIT))?,
+        // It has the key and the URL.
+        read(repository.join("install.sh"))?,
+        packages.contains("Architecture: arm64").to_string(),
+    ])
+}
+
 /// Runs a step, unless its last run has succeeded with the same input.
 fn unless_recorded(record: &Path, input: &[u8], step: impl FnOnce() -> Result<()>) -> Result<()> {
     if fs::read(record).is_ok_and(|recorded| recorded == input) {
@@ -358,13 +361,15 @@ const X86_64: &str = "x86_64";
 const ARM64: &str = "aarch64";
 /// The folder of the release until it has passed its checks.
 const REPOSITORY: &str = "repository";
+/// The file beside the compiled programs that names their commit.
+const COMMIT: &str = "commit";
 
 #[cfg(test)]
 mod tests {
     use clap::Parser;
     use clap::error::ErrorKind::{ArgumentConflict, MissingRequiredArgument};
 
-    use super::{RUST, root, unless_recorded};
+    use super::{RUST, identity, root, unless_recorded};
     use crate::Cli;
 
     #[test]
@@ -384,6 +389,31 @@ mod tests {
             [&b"a"[..], b"b", b"b", b"a"].map(is_skipped),
             [true, false, false, false]
         );
+    }
+
+    #[test]
+    fn passes_count_for_later_packages_of_the_same_programs() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        std::fs::create_dir(folder.join("apt")).unwrap();
+        let changes = [
+            ("apt/Packages", "Version: 1+later", true),
+            ("apt/Packages", "Architecture: arm64", false),
+            ("commit", "other", false),
+            ("install.sh", "other", false),
+        ];
+        for (file, ..) in changes {
+            std::fs::write(folder.join(file), "").unwrap();
+        }
+        for (file, text, is_same) in changes {
+            let before = identity(folder, folder).unwrap();
+            std::fs::write(folder.join(file), text).unwrap();
+            assert_eq!(
+                identity(folder, folder).unwrap() == before,
+                is_same,
+                "{file}"
+            );
+        }
     }
 
     #[test]

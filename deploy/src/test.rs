@@ -1,5 +1,7 @@
 //! `cargo xtask test`: the daily checks, and with `--farm` the tests with real software.
 
+mod inputs;
+mod passed;
 mod tiers;
 
 use std::collections::BTreeSet;
@@ -12,9 +14,9 @@ use anyhow::Result;
 use crate::cache::{Cache, dependencies};
 use crate::cargo::{build, cargo, has_nextest, in_background, programs, runner};
 use crate::farm::Tier;
-use crate::release::passed::Passed;
 use crate::steps::{root, run, say, together};
-use crate::{costs, demo, farm, git, lint, machine};
+use crate::{costs, demo, farm, lint, machine};
+use passed::Passed;
 use tiers::Systems;
 
 /// The options of the command.
@@ -25,8 +27,8 @@ pub(crate) struct Options {
     /// the packages libpam0g-dev, mmdebstrap, npm and python3-venv.
     #[arg(long)]
     farm: bool,
-    /// With --farm, run all tests, which takes hours. In a clone without changes, a run that has failed or was interrupted
-    /// continues with the tests that have not passed at this commit.
+    /// With --farm, run all tests, which takes hours. A long test that has passed within a week runs again only if something
+    /// that it depends on has changed. To repeat all of them, delete `target/passed`.
     #[arg(long, requires = "farm", conflicts_with_all = ["names", "scripts"])]
     all: bool,
     /// With --farm, fail if this machine lacks a package, instead of installing it.
@@ -90,13 +92,16 @@ enum Kinds {
 }
 
 pub(crate) fn test(mut options: Options) -> Result<()> {
-    if options.all
-        && let Some(commit) = git::commit(&root()).filter(|commit| !commit.ends_with("-dirty"))
-    {
-        options.passed = Some(Passed::open(&programs()?.join("passed"), &commit)?);
+    if options.all {
+        options.passed = Some(open_record(&[])?);
     }
-    run_and_report(&options)?;
-    options.passed.map_or(Ok(()), Passed::remove)
+    run_and_report(&options)
+}
+
+/// `release` is empty for the debug build.
+fn open_record(release: &[String]) -> Result<Passed> {
+    let record = programs()?.with_file_name("passed");
+    Passed::open(&record, &root(), &(machine::toolchain()?, release))
 }
 
 fn run_and_report(options: &Options) -> Result<()> {
@@ -108,7 +113,7 @@ fn run_and_report(options: &Options) -> Result<()> {
         return lint::check_scripts();
     }
     if options.passed.is_some() {
-        say("Tests that have passed in an unfinished run at this commit pass at once.");
+        say("Long tests that have passed with the same inputs pass at once.");
     }
     costs::measure(|| run_steps(options))?;
     if options.names.is_empty() {
@@ -161,12 +166,12 @@ fn run_steps(options: &Options) -> Result<()> {
 }
 
 /// Runs all tests that have not passed yet, also the long ones. Some of them install from this repository, whose
-/// programs are in the folder `shipped`.
-pub(crate) fn before_release(repository: &Path, shipped: &Path, passed: Passed) -> Result<()> {
+/// programs are in the folder `shipped`. Only passes with a release of the same `identity` count.
+pub(crate) fn before_release(repository: &Path, shipped: &Path, identity: &[String]) -> Result<()> {
     let options = Options {
         farm: true,
         all: true,
-        passed: Some(passed),
+        passed: Some(open_record(identity)?),
         release: Some(repository.to_owned()),
         ..Options::default()
     };
@@ -330,7 +335,7 @@ fn page_tests() -> Result<()> {
 
 /// Returns what did not run, each with the way to run it.
 fn left_out(options: &Options) -> Result<Vec<String>> {
-    let mut lines = Vec::new();
+    let mut lines = Vec::from_iter(options.passed.as_ref().and_then(Passed::left_out));
     if !machine::can_link_pam()? {
         lines.push("the authservice: install libpam (Debian: libpam0g-dev)".to_owned());
     }

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
 use super::{Cache, Key, lock, rename, report};
 use crate::cargo::programs;
+use crate::machine;
 use crate::steps::root;
 
 /// Fills a new build folder. One in which cargo has compiled more than this program stays as it is.
@@ -66,11 +66,7 @@ pub(super) fn key(workspace: &Path) -> Result<Key> {
         .split("\n[")
         .filter(|table| table.starts_with("profile"));
     recipe.extend(profiles.map(str::to_owned));
-    for (program, option) in [("rustc", "-vV"), ("cc", "--version"), ("ldd", "--version")] {
-        let version = Command::new(program).arg(option).output();
-        let version = version.with_context(|| format!("can't start {program}"))?;
-        recipe.push(String::from_utf8_lossy_owned(version.stdout));
-    }
+    recipe.extend(machine::toolchain()?);
     Ok(Key::new("dependencies", &recipe))
 }
 
