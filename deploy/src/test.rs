@@ -1,6 +1,7 @@
 //! `cargo xtask test`: the daily checks, and with `--farm` the tests with real software.
 
 mod inputs;
+mod part;
 mod passed;
 mod tiers;
 
@@ -9,13 +10,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::cache::{Cache, dependencies};
 use crate::cargo::{build, cargo, has_nextest, in_background, programs, runner};
 use crate::farm::Tier;
 use crate::steps::{root, run, say, together};
 use crate::{costs, demo, farm, lint, machine};
+use part::Part;
 use passed::Passed;
 use tiers::Systems;
 
@@ -37,6 +39,9 @@ pub(crate) struct Options {
     /// With --farm, run only the linters for JavaScript, Python and shell.
     #[arg(long, requires = "farm", conflicts_with = "names")]
     scripts: bool,
+    /// With --farm, run only one part, and build only what it needs. All parts together are a run without this option.
+    #[arg(long, requires = "farm", conflicts_with_all = ["all", "names", "scripts"])]
+    part: Option<Part>,
     /// Run the named tests with a release build of the programs, for example to read the figures that they print.
     #[arg(long, requires = "names")]
     optimised: bool,
@@ -57,6 +62,19 @@ impl Options {
             (None, true) => Tier::All,
             (None, false) => Tier::Ci,
         }
+    }
+
+    fn includes(&self, part: Part) -> bool {
+        self.part.is_none_or(|selected| selected == part)
+    }
+
+    fn includes_farm_tests(&self) -> bool {
+        self.farm && self.part.is_none_or(|part| part.partition().is_some())
+    }
+
+    /// Returns the name of the compiled dependencies in the cache.
+    fn dependencies(&self) -> &'static str {
+        self.part.map_or("dependencies", Part::dependencies)
     }
 
     fn programs_under_test(&self) -> Result<PathBuf> {
@@ -140,26 +158,29 @@ fn run_steps(options: &Options) -> Result<()> {
 
     // Most tests wait most of the time, so the source code is checked meanwhile.
     let test_and_check_scripts = || {
-        run_tests("tests", options, Kinds::Ordinary, |tests| {
-            tests.envs(options.all.then_some(("X2GOBROKER_SEEDS", ALL_SEEDS)))
-        })?;
-        // It measures delays, so it runs only beside the checks, which have the lowest priority.
-        demo::check()?;
-        page_tests()?;
-        if options.farm {
+        if options.includes(Part::Ordinary) {
+            ordinary_tests(options)?;
+        }
+        if options.farm && options.includes(Part::Lints) {
             lint::check_scripts()?;
         }
         Ok(())
     };
     together(test_and_check_scripts, || {
-        check_source(machine::unbuildable()?)
+        if options.includes(Part::Lints) {
+            check_source(machine::unbuildable()?)?;
+        }
+        if options.includes(Part::Ordinary) {
+            doc_tests(machine::unbuildable()?)?;
+        }
+        Ok(())
     })?;
     // Only now does `target` have all that the lints and the documentation need, too.
     if let Some(cache) = &cache {
-        dependencies::save(cache);
+        dependencies::save(cache, options.dependencies());
     }
     // Alone, because X2Go has time limits that a desktop misses beside compilers and simulations.
-    if options.farm {
+    if options.includes_farm_tests() {
         farm_tests(options)?;
     }
     Ok(())
@@ -209,11 +230,14 @@ fn build_all(options: &Options, cache: Option<&Cache>) -> Result<()> {
     }
     let build_tests = || {
         if let Some(cache) = cache {
-            dependencies::restore(cache);
+            dependencies::restore(cache, options.dependencies());
+        }
+        if options.part == Some(Part::Lints) {
+            return Ok(());
         }
         build(&targets)
     };
-    if !options.farm {
+    if !options.includes_farm_tests() {
         return build_tests();
     }
     let tiers = options.tiers_to_prepare()?;
@@ -224,6 +248,15 @@ fn build_all(options: &Options, cache: Option<&Cache>) -> Result<()> {
         || higher().try_for_each(farm::build_other_programs),
         || higher().try_for_each(|tier| farm::create_systems(tier, cache)),
     )
+}
+
+fn ordinary_tests(options: &Options) -> Result<()> {
+    run_tests("tests", options, Kinds::Ordinary, |tests| {
+        tests.envs(options.all.then_some(("X2GOBROKER_SEEDS", ALL_SEEDS)))
+    })?;
+    // It measures delays, so it runs only beside the checks, which have the lowest priority.
+    demo::check()?;
+    page_tests()
 }
 
 fn farm_tests(options: &Options) -> Result<()> {
@@ -285,14 +318,21 @@ fn run_tests(
         tests.env("X2GOBROKER_BIN_DIR", options.programs_under_test()?);
         run(name, select(tests.arg("--").args(test_args)))
     };
+    let partition = options.part.and_then(Part::partition);
     if has_nextest()? {
+        let mut nextest = vec!["nextest", "run"];
+        if let Some(partition) = partition {
+            // The few tests with swapped systems can all be in the other part.
+            nextest.extend([partition, "--no-tests=warn"]);
+        }
         let ignored = match kinds {
             Kinds::Ordinary => None,
             Kinds::Ignored => Some("--ignored"),
             Kinds::Both => Some("--include-ignored"),
         };
-        return run_with(&["nextest", "run"], ignored.as_slice());
+        return run_with(&nextest, ignored.as_slice());
     }
+    ensure!(partition.is_none(), "this part needs cargo-nextest");
     say("cargo-nextest is not installed; using cargo test, one test at a time");
     let test = ["test", "--lib", "--bins", "--tests"];
     if kinds != Kinds::Ignored {
@@ -315,8 +355,10 @@ fn check_source(exclude: &[&str]) -> Result<()> {
 
     let mut docs = in_background(&["doc", "--workspace", "--no-deps", "--quiet"]);
     docs.arg("--document-private-items").args(exclude);
-    run("documentation", docs.env("RUSTDOCFLAGS", "--deny warnings"))?;
+    run("documentation", docs.env("RUSTDOCFLAGS", "--deny warnings"))
+}
 
+fn doc_tests(exclude: &[&str]) -> Result<()> {
     let mut examples = in_background(&["test", "--workspace", "--doc", "--quiet"]);
     run("examples in the documentation", examples.args(exclude))
 }
@@ -336,6 +378,9 @@ fn page_tests() -> Result<()> {
 /// Returns what did not run, each with the way to run it.
 fn left_out(options: &Options) -> Result<Vec<String>> {
     let mut lines = Vec::from_iter(options.passed.as_ref().and_then(Passed::left_out));
+    if options.part.is_some() {
+        lines.push("the other parts: as root, cargo xtask test --farm".to_owned());
+    }
     if !machine::can_link_pam()? {
         lines.push("the authservice: install libpam (Debian: libpam0g-dev)".to_owned());
     }
@@ -351,7 +396,7 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
         let line =
             "linters for JavaScript, Python and shell: as root, cargo xtask test --farm --scripts";
         lines.push(line.to_owned());
-    } else if !farm::has_xpra_6()? {
+    } else if options.includes_farm_tests() && !farm::has_xpra_6()? {
         lines.push("tests with xpra 6: install micromamba".to_owned());
     }
     if !options.all {

@@ -1,6 +1,11 @@
 name: Prepare the tests
 description: Installs what cargo xtask test needs in the Rust image, and restores its cache.
 
+inputs:
+  cache:
+    description: The name of the cache. Jobs that build different things need different names.
+    default: ${{ github.job }}
+
 runs:
   using: composite
   steps:
@@ -21,8 +26,8 @@ runs:
     - uses: actions/cache@v4
       with:
         path: /var/cache/x2gobroker-tests
-        key: ${{ github.job }}-${{ env.WEEK }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tests/farm/*.sh', 'tests/farm/systems/*', '.github/workflows/*') }}
-        restore-keys: ${{ github.job }}-${{ env.WEEK }}-
+        key: ${{ inputs.cache }}-${{ env.WEEK }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tests/farm/*.sh', 'tests/farm/systems/*', '.github/workflows/*') }}
+        restore-keys: ${{ inputs.cache }}-${{ env.WEEK }}-
     # Only for the downloaded crates and the installed programs.
     - uses: Swatinem/rust-cache@v2
       with:

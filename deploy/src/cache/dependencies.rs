@@ -12,16 +12,16 @@ use crate::machine;
 use crate::steps::root;
 
 /// Fills a new build folder. One in which cargo has compiled more than this program stays as it is.
-pub(crate) fn restore(cache: &Cache) {
-    report(programs().and_then(|build| restore_in(cache, &root(), &build)));
+pub(crate) fn restore(cache: &Cache, name: &str) {
+    report(programs().and_then(|build| restore_in(cache, name, &root(), &build)));
 }
 
 /// Stores the dependencies, unless the cache has them.
-pub(crate) fn save(cache: &Cache) {
-    report(programs().and_then(|build| save_from(cache, &root(), &build)));
+pub(crate) fn save(cache: &Cache, name: &str) {
+    report(programs().and_then(|build| save_from(cache, name, &root(), &build)));
 }
 
-pub(super) fn restore_in(cache: &Cache, workspace: &Path, build: &Path) -> Result<()> {
+pub(super) fn restore_in(cache: &Cache, name: &str, workspace: &Path, build: &Path) -> Result<()> {
     let _lock = lock(&build.join(CARGO_LOCK))?;
     let lock_file = read(&workspace.join("Cargo.lock"))?;
     let own = own_packages(&lock_file);
@@ -29,7 +29,7 @@ pub(super) fn restore_in(cache: &Cache, workspace: &Path, build: &Path) -> Resul
         .iter()
         .any(|package| package != env!("CARGO_PKG_NAME") && own.contains(package.as_str()));
     let staging = build.join("dependencies.staging");
-    if is_in_use || !cache.restore(&key(workspace)?, &staging) {
+    if is_in_use || !cache.restore(&key(name, workspace)?, &staging) {
         return Ok(());
     }
     rename(&build.join(PACKAGES), &staging.join("old"))?;
@@ -37,8 +37,8 @@ pub(super) fn restore_in(cache: &Cache, workspace: &Path, build: &Path) -> Resul
     fs::remove_dir_all(&staging).with_context(|| format!("can't remove {}", staging.display()))
 }
 
-pub(super) fn save_from(cache: &Cache, workspace: &Path, build: &Path) -> Result<()> {
-    let key = key(workspace)?;
+pub(super) fn save_from(cache: &Cache, name: &str, workspace: &Path, build: &Path) -> Result<()> {
+    let key = key(name, workspace)?;
     if cache.contains(&key) {
         return Ok(());
     }
@@ -55,7 +55,7 @@ pub(super) fn save_from(cache: &Cache, workspace: &Path, build: &Path) -> Result
 }
 
 /// Cargo notices other differences, such as features and flags, and compiles the affected crates again.
-pub(super) fn key(workspace: &Path) -> Result<Key> {
+pub(super) fn key(name: &str, workspace: &Path) -> Result<Key> {
     let lock_file = read(&workspace.join("Cargo.lock"))?;
     let checksums = lock_file
         .lines()
@@ -67,7 +67,7 @@ pub(super) fn key(workspace: &Path) -> Result<Key> {
         .filter(|table| table.starts_with("profile"));
     recipe.extend(profiles.map(str::to_owned));
     recipe.extend(machine::toolchain()?);
-    Ok(Key::new("dependencies", &recipe))
+    Ok(Key::new(name, &recipe))
 }
 
 /// Only packages from a registry have a checksum, and so can't change.

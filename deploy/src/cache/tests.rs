@@ -273,14 +273,14 @@ fn new_clone_compiles_its_own_crates_and_no_dependency() {
     });
     let [_, log] = run_cargo(&first, "run");
     assert!(log.contains("Compiling anyhow"), "{log}");
-    dependencies::save_from(&machine.cache, &first, &first.join("target/debug")).unwrap();
+    dependencies::save_from(&machine.cache, "all", &first, &first.join("target/debug")).unwrap();
     fs::remove_dir_all(first).unwrap();
 
     let build = second.join("target/debug");
     fs::create_dir_all(build.join("build")).unwrap();
     // The second time, the folder is in use, and must keep what it has.
     for n_compiled in [1, 0] {
-        dependencies::restore_in(&machine.cache, &second, &build).unwrap();
+        dependencies::restore_in(&machine.cache, "all", &second, &build).unwrap();
         let [output, log] = run_cargo(&second, "run");
         assert_eq!(output, "second");
         assert_eq!(log.matches("Compiling").count(), n_compiled, "{log}");
@@ -296,7 +296,7 @@ fn key_of_the_dependencies_ignores_our_own_crates() {
         );
         fs::write(folder.path().join("Cargo.lock"), lock_file).unwrap();
         fs::write(folder.path().join("Cargo.toml"), manifest).unwrap();
-        dependencies::key(folder.path()).unwrap()
+        dependencies::key("all", folder.path()).unwrap()
     };
     let original = key("1", "a", "[workspace]\n");
     assert_eq!(key("2", "a", "[workspace]\nmembers = ['new']\n"), original);
