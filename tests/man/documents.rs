@@ -121,6 +121,22 @@ fn calls_in_the_documents_are_valid() {
     assert!(n_calls > 40, "only {n_calls} calls were found");
 }
 
+#[test]
+fn changelog_has_a_dated_section_for_this_version() {
+    let changelog = fs::read_to_string(root().join("CHANGELOG.md")).unwrap();
+    let newest = changelog
+        .lines()
+        .find(|line| line.starts_with("## ") && *line != "## Unreleased")
+        .unwrap();
+    let version = concat!("## ", env!("CARGO_PKG_VERSION"));
+    let date = newest.trim_prefix(version);
+    assert_eq!(
+        date.replace(|c: char| c.is_ascii_digit(), "0"),
+        " (0000-00-00)",
+        "the newest release in CHANGELOG.md is {newest:?}, not \"{version} (YYYY-MM-DD)\""
+    );
+}
+
 /// The folders of our sources, as the documents name them.
 const SOURCES: [&str; 7] = [
     "agent/", "broker/", "deploy/", "docs/", "pki/", "proto/", "tests/",

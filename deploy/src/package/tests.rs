@@ -154,6 +154,7 @@ fn files_are_installed_where_other_distributions_have_them() {
             "usr/share/licenses/x2gobroker/third-party-licences.txt",
             0o644,
         ),
+        ("usr/share/doc/x2gobroker-common/CHANGELOG.md", 0o644),
         (
             "usr/share/doc/x2gobroker-common/docs/images/operator-page.png",
             0o644,
