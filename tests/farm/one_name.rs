@@ -5,7 +5,7 @@ use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::tab::Tab;
 use crate::packaged_hosts::{
-    allow_ssh, boot, install, list_sessions, on_all, shell, start_x2goserver, system, up,
+    ON_BROKER, allow_ssh, boot_installed, list_sessions, on_all, shell, start_x2goserver, up,
     wait_until_ready,
 };
 use crate::versions::share_new;
@@ -15,10 +15,10 @@ use crate::versions::share_new;
 fn two_brokers_act_as_one_over_ssh_and_in_changes_and_faults() {
     let lab = up(2, 0);
     let packages = share_new(&lab);
-    let [first, second] =
-        &[1, 2].map(|number| boot(&lab, HostName::broker(number), &system("desktops-13")));
-    install(first, &packages, &["common", "ca", "daemon"]);
-    install(second, &packages, &["common", "daemon", "agent", "browser"]);
+    let boot =
+        |number, packages| boot_installed(&lab, HostName::broker(number), "desktops-13", packages);
+    let first = &boot(1, ON_BROKER);
+    let second = &boot(2, &["common", "daemon", "agent", "browser"]);
     on_all(&[first, second], |host| {
         shell(host, "usermod -aG x2gobroker-users alice");
     });

@@ -1,7 +1,7 @@
 //! Hosts with a Debian system and a systemd of their own, on which packages are installed.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use tests::binaries;
@@ -11,8 +11,13 @@ use tests::lab::{
 use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
+use crate::repository;
+
 pub(crate) const ON_BROKER: &[&str] = &["common", "ca", "daemon"];
 pub(crate) const ON_SERVER: &[&str] = &["common", "agent"];
+pub(crate) const ON_FURTHER_BROKER: &[&str] = &["common", "daemon"];
+pub(crate) const ON_BROWSER_SERVER: &[&str] = &["common", "agent", "browser"];
+pub(crate) const ON_SINGLE_HOST: &[&str] = &["common", "ca", "daemon", "agent", "browser"];
 
 /// Starts a lab for hosts with a system of their own.
 pub(crate) fn up(brokers: u8, servers: u8) -> Lab {
@@ -59,6 +64,36 @@ pub(crate) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a>
     host
 }
 
+/// Starts a host that has these packages under test, as [`boot`] and [`install`] do. The packages are in a layer that
+/// all tests share, so tests of the installation itself must not use this.
+pub(crate) fn boot_installed<'a>(
+    lab: &'a Lab,
+    name: HostName,
+    system_name: &str,
+    packages: &[&str],
+) -> Booted<'a> {
+    let layer = layer(system_name, packages);
+    let lock = format!("exec 9<{layer}; flock --shared 9; sleep infinity >/dev/null 2>&1 &");
+    lab.exec(name, "root", &["sh", "-ec", &lock]).unwrap();
+    let host = boot(lab, name, &format!("{layer}:{}", system(system_name)));
+    shell(&host, START_ENABLED_UNITS);
+    host
+}
+
+/// Builds the layer with these packages, unless it is up to date. Returns where the hosts of a lab find it.
+fn layer(system_name: &str, packages: &[&str]) -> String {
+    let tools = binaries::own_folder().unwrap();
+    let folder = repository::under_test().join("apt");
+    let mut build = command("sh");
+    build.arg("-e");
+    build.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("farm/build-layer.sh"));
+    build.arg(prepared_system(system_name).unwrap());
+    build.arg(tools.join(format!("layers/{system_name}-{}", packages.join("-"))));
+    let layer = run(build.arg(folder).args(packages)).unwrap();
+    let below_tools = Path::new(layer.trim()).strip_prefix(tools).unwrap();
+    format!("{}/{}", Lab::TOOLS, below_tools.display())
+}
+
 /// Starts the service of x2goserver, if it is installed. [`boot`] does not do so on broker hosts, which have it only
 /// because all hosts share a system: it needs up to a fifth of a core, also without sessions.
 pub(crate) fn start_x2goserver(host: &Booted<'_>) {
@@ -75,11 +110,18 @@ fn start_installed(host: &Booted<'_>, names: &str) {
     shell(host, &script);
 }
 
-/// Installs the packages in a folder on new hosts, and makes them a farm with commands that all versions know. The
-/// first broker host also has the CA.
+/// Installs the packages in a folder on new hosts, and calls [`form_farm`].
 pub(crate) fn set_up(packages: &str, brokers: &[&Booted<'_>], servers: &[&Booted<'_>]) {
     let (first, others) = brokers.split_first().unwrap();
     install(first, packages, ON_BROKER);
+    on_all(others, |host| install(host, packages, ON_FURTHER_BROKER));
+    on_all(servers, |host| install(host, packages, ON_SERVER));
+    form_farm(brokers, servers);
+}
+
+/// Makes hosts with our packages a farm, with commands that all versions know. The first broker host also has the CA.
+pub(crate) fn form_farm(brokers: &[&Booted<'_>], servers: &[&Booted<'_>]) {
+    let (first, others) = brokers.split_first().unwrap();
     let answer = list_sessions(first).unwrap();
     assert!(answer.contains("name=Desktop\n"), "{answer}");
     shell(first, CONFIGURE_BROKER);
@@ -88,15 +130,11 @@ pub(crate) fn set_up(packages: &str, brokers: &[&Booted<'_>], servers: &[&Booted
     let join = |role| join_command(first, &format!("--role {role} --any-node --uses 30"));
     shell(first, &join("broker"));
     for host in others {
-        install(host, packages, &["common", "daemon"]);
         shell(host, CONFIGURE_BROKER);
         shell(host, &join("broker"));
     }
     let join = join("agent");
-    on_all(servers, |host| {
-        install(host, packages, ON_SERVER);
-        shell(host, &join);
-    });
+    on_all(servers, |host| drop(shell(host, &join)));
     on_all(brokers, wait_until_placing);
 }
 
@@ -175,6 +213,10 @@ fn request(host: &Booted<'_>, task: &str) -> anyhow::Result<String> {
     let form = format!("{task}&user=alice&password={}", password("alice"));
     host.exec(&["curl", "-sS", "-d", &form, "http://127.0.0.1:8080/plain/"])
 }
+
+/// An installation does so under a running systemd. Test hosts boot only up to `basic.target`.
+const START_ENABLED_UNITS: &str = "
+    find /etc/systemd/system/*.wants -name 'x2gobroker-*' -printf '%f\n' | xargs --no-run-if-empty systemctl start";
 
 /// dpkg-query also lists other packages that ours replace.
 const UPDATE: &str = r#"

@@ -9,9 +9,10 @@ use std::thread;
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, password};
 use tests::wait::{Progress, wait_until};
 
-use crate::packaged_hosts::{boot, install, join_command, shell, system, up, wait_until_ready};
+use crate::packaged_hosts::{
+    ON_BROKER, ON_BROWSER_SERVER, boot_installed, join_command, shell, up, wait_until_ready,
+};
 use crate::site::BROKER;
-use crate::versions::share_new;
 use faults::{Expectation, FAULTS, Fault, Place};
 use logins::Way;
 
@@ -66,10 +67,8 @@ struct Trial {
 
 impl<'a> Farm<'a> {
     fn set_up(lab: &'a Lab) -> Self {
-        let packages = share_new(lab);
-        let [broker, server] = [BROKER, SERVER].map(|name| boot(lab, name, &system("desktops-13")));
-        install(&broker, &packages, &["common", "ca", "daemon"]);
-        install(&server, &packages, &["common", "agent", "browser"]);
+        let broker = boot_installed(lab, BROKER, "desktops-13", ON_BROKER);
+        let server = boot_installed(lab, SERVER, "desktops-13", ON_BROWSER_SERVER);
         shell(&broker, SET_UP_BROKER);
         shell(&server, &join_command(&broker, "--node s1"));
         shell(&server, SET_UP_SERVER);

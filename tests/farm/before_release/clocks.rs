@@ -3,26 +3,25 @@
 use tests::lab::HostName;
 use tests::wait::{Progress, now, wait_until};
 
-use crate::packaged_hosts::{boot, on_all, set_up, share, shell, system, up, wait_until_placing};
+use crate::packaged_hosts::{
+    ON_BROKER, ON_SERVER, boot_installed, form_farm, on_all, share, shell, up, wait_until_placing,
+};
 use crate::site::libfaketime;
-use crate::versions::share_new;
 
 #[test]
 #[ignore = "needs root and X2Go software; all"]
 fn farm_comes_back_without_a_command_after_its_certificates_have_expired() {
     let lab = up(1, 2);
-    let packages = share_new(&lab);
     let clock = share(&lab, "clock", &[libfaketime().into()]);
-    let system = system("ready-12");
-    let names = [
-        HostName::broker(1),
-        HostName::server(1),
-        HostName::server(2),
+    let roles = [
+        (HostName::broker(1), ON_BROKER),
+        (HostName::server(1), ON_SERVER),
+        (HostName::server(2), ON_SERVER),
     ];
-    let hosts = names.map(|name| boot(&lab, name, &system));
+    let hosts = roles.map(|(name, packages)| boot_installed(&lab, name, "ready-12", packages));
     let hosts = hosts.each_ref();
     let [broker, servers @ ..] = &hosts;
-    set_up(&packages, &[broker], servers);
+    form_farm(&[broker], servers);
 
     let mut date = 0;
     for days in [21, 80] {

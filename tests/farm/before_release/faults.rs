@@ -11,10 +11,10 @@ use tests::soak;
 use tests::wait::{Progress, now, wait_for};
 
 use crate::packaged_hosts::{
-    boot, join_command, set_up, share, shell, system, up, wait_until_ready,
+    ON_BROKER, ON_FURTHER_BROKER, ON_SERVER, boot_installed, form_farm, join_command, share, shell,
+    up, wait_until_ready,
 };
 use crate::site::libfaketime;
-use crate::versions::share_new;
 use table::{B1, B2, FAULTS, Fault, Repair, S1, S2, S3};
 
 /// The hosts of the farm. Their files and services are those of the packages.
@@ -49,14 +49,12 @@ fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
 
 /// Sets up two brokers, of which the first has the CA, and three X2Go servers.
 fn farm(lab: &Lab) -> Hosts<'_> {
-    let packages = share_new(lab);
     share(lab, "clock", &[libfaketime().into()]);
-    let system = system("ready-12");
-    let hosts = [B1, B2, S1, S2, S3].map(|name| (name, boot(lab, name, &system)));
-    let hosts = BTreeMap::from(hosts);
+    let boot = |name, packages| (name, boot_installed(lab, name, "ready-12", packages));
+    let mut hosts = BTreeMap::from([boot(B1, ON_BROKER), boot(B2, ON_FURTHER_BROKER)]);
+    hosts.extend([S1, S2, S3].map(|name| boot(name, ON_SERVER)));
     shell(&hosts[&S3], USE_POSTGRESQL);
-    set_up(
-        &packages,
+    form_farm(
         &[&hosts[&B1], &hosts[&B2]],
         &[&hosts[&S1], &hosts[&S2], &hosts[&S3]],
     );

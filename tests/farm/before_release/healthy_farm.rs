@@ -7,20 +7,21 @@ use tests::lab::{Booted, CLIENT_HOST, HostName};
 use tests::soak;
 use tests::wait::{Progress, now, wait_until};
 
-use crate::packaged_hosts::{boot, join_command, on_all, set_up, shell, system, up};
-use crate::versions::{share_new, share_optimised};
+use crate::packaged_hosts::{
+    ON_BROKER, ON_SERVER, boot_installed, form_farm, join_command, on_all, shell, up,
+};
+use crate::versions::share_optimised;
 
 #[test]
 #[ignore = "needs root and X2Go software; all"]
 fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent() {
     let lab = up(1, 3);
-    let packages = share_new(&lab);
     let optimised = share_optimised(&lab, "x2gobroker-agentd");
-    let system = system("ready-12");
-    let broker = boot(&lab, HostName::broker(1), &system);
-    let [s1, s2, idle] = [1, 2, 3].map(|number| boot(&lab, HostName::server(number), &system));
+    let boot = |name, packages| boot_installed(&lab, name, "ready-12", packages);
+    let broker = boot(HostName::broker(1), ON_BROKER);
+    let [s1, s2, idle] = [1, 2, 3].map(|number| boot(HostName::server(number), ON_SERVER));
     on_all(&[&broker, &s1, &s2], |host| drop(shell(host, ADD_USERS)));
-    set_up(&packages, &[&broker], &[&s1, &s2, &idle]);
+    form_farm(&[&broker], &[&s1, &s2, &idle]);
     shell(
         &broker,
         &join_command(&broker, "--role operator --node broker1"),

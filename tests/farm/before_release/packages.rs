@@ -1,5 +1,6 @@
 //! The Debian packages, installed on hosts with a real systemd.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use tests::lab::debian::{LEGACY_DAEMON, fetch};
@@ -7,7 +8,8 @@ use tests::lab::{Booted, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, now, wait_until};
 
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, boot, install, list_sessions, set_up, share, shell, system, up,
+    ON_BROKER, ON_SERVER, ON_SINGLE_HOST, boot, boot_installed, install, list_sessions, set_up,
+    share, shell, system, up,
 };
 use crate::versions::share_new;
 
@@ -52,6 +54,22 @@ fn farm_works_after_few_commands_on_new_systems_and_purge_leaves_nothing() {
         assert_eq!(shell(broker, keys), "root 700\n");
         shell(broker, "rm -r /var/lib/x2gobroker-ca");
         assert_eq!(hosts.each_ref().map(|host| shell(host, TRACES)), before);
+    }
+}
+
+/// Other tests rely on that.
+#[test]
+#[ignore = "needs root and X2Go software; all"]
+fn host_from_a_layer_has_the_files_accounts_and_services_of_an_installation() {
+    for name in ["debian-12", "debian-13"] {
+        let lab = up(2, 0);
+        let installed = boot(&lab, BROKER, &system(name));
+        install(&installed, &share_new(&lab), ON_SINGLE_HOST);
+        let layered = boot_installed(&lab, HostName::broker(2), name, ON_SINGLE_HOST);
+        let [installed, layered] = [installed, layered]
+            .map(|host| BTreeSet::from_iter(shell(&host, OUR_PARTS).lines().map(str::to_owned)));
+        let differences = &installed ^ &layered;
+        assert!(differences.is_empty(), "{name}: {differences:#?}");
     }
 }
 
@@ -191,3 +209,8 @@ const TRACES: &str = "
     dpkg-statoverride --list '*x2gobroker*' || :
     find /etc /run /usr /var -xdev -name '*x2gobroker*' -not -path '/var/cache/*' | sort
     find /etc/x2go/broker /etc/x2go/pki | sort || :";
+
+const OUR_PARTS: &str = r"
+    find /etc /usr /var/lib /var/log -path '*x2gobroker*' -printf '%p %u %g %m\n'
+    grep x2gobroker /etc/passwd /etc/group /var/lib/dpkg/statoverride | sed 's/:[0-9]\+//g'
+    systemctl list-units --plain --no-legend 'x2gobroker*'";

@@ -9,26 +9,20 @@ use tests::wait::{Progress, wait_for};
 
 use super::growing_farm::SetOnDrop;
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, allow_ssh, boot, install, join_command, shell, system, up,
-    wait_until_ready,
+    ON_BROKER, ON_SERVER, allow_ssh, boot, boot_installed, install, join_command, shell, system,
+    up, wait_until_ready,
 };
-use crate::versions::{share_new, share_released};
+use crate::versions::share_released;
 
 #[test]
 #[ignore = "needs root and X2Go software; all"]
 fn farm_outlives_the_host_of_its_ca() {
     let lab = up(2, 4);
-    let (packages, system) = (share_new(&lab), system("ready-12"));
-    let new_host = |name, folder: &str, parts| {
-        let host = boot(&lab, name, &system);
-        install(&host, folder, parts);
-        host
-    };
-    let [first, second] =
-        [1, 2].map(|number| new_host(HostName::broker(number), &packages, ON_BROKER));
-    let [s1, s2, s3] =
-        [1, 2, 3].map(|number| new_host(HostName::server(number), &packages, ON_SERVER));
-    let older = new_host(HostName::server(4), &share_released(&lab), ON_SERVER);
+    let new_host = |name, packages| boot_installed(&lab, name, "ready-12", packages);
+    let [first, second] = [1, 2].map(|number| new_host(HostName::broker(number), ON_BROKER));
+    let [s1, s2, s3] = [1, 2, 3].map(|number| new_host(HostName::server(number), ON_SERVER));
+    let older = boot(&lab, HostName::server(4), &system("ready-12"));
+    install(&older, &share_released(&lab), ON_SERVER);
     shell(&first, SET_UP);
     allow_ssh(&second, &first);
     shell(&second, "x2gobroker-setup --from broker1");
@@ -66,7 +60,7 @@ fn farm_outlives_the_host_of_its_ca() {
         assert!(shell(&older, &join_command(&second, "--any-node")).contains("already a member"));
         shell(&s3, &join_command(&second, "--any-node"));
 
-        let first = new_host(HostName::broker(1), &packages, ON_BROKER);
+        let first = new_host(HostName::broker(1), ON_BROKER);
         check_return_of_old_ca(&first);
         allow_ssh(&first, &second);
         type_in(

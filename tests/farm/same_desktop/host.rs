@@ -9,9 +9,10 @@ use tests::wait::{Progress, wait_until};
 use super::table::{Home, Row, When};
 use crate::browser_desktop::SERVER;
 use crate::browser_desktop::tab::Tab;
-use crate::packaged_hosts::{boot, install, shell, start_x2goserver, system, wait_until_ready};
+use crate::packaged_hosts::{
+    ON_SINGLE_HOST, boot_installed, shell, start_x2goserver, wait_until_ready,
+};
 use crate::site::BROKER;
-use crate::versions::share_new;
 
 pub(super) struct Host<'a> {
     lab: &'a Lab,
@@ -25,14 +26,8 @@ type View = BTreeSet<String>;
 impl<'a> Host<'a> {
     /// The broker host gets the system of the lab's servers, since it is one, too.
     pub(super) fn set_up(lab: &'a Lab, rows: &'static [Row]) -> Self {
-        let packages = share_new(lab);
-        let system = boot(lab, BROKER, &system(lab.system(SERVER).name()));
+        let system = boot_installed(lab, BROKER, lab.system(SERVER).name(), ON_SINGLE_HOST);
         start_x2goserver(&system);
-        install(
-            &system,
-            &packages,
-            &["common", "ca", "daemon", "agent", "browser"],
-        );
         fs::write(lab.shared().join("probe"), include_str!("probe.sh")).unwrap();
         let host = Self { lab, system, rows };
         host.apply(rows, When::Before, "");

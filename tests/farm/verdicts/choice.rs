@@ -4,27 +4,22 @@ use tests::lab::{Booted, HostName, farm_user, password};
 use tests::wait::{Progress, wait_until};
 
 use crate::packaged_hosts::{
-    allow_ssh, boot, install, join_command, on_all, shell, start_x2goserver, system, up,
-    wait_until_ready,
+    ON_BROKER, ON_FURTHER_BROKER, ON_SERVER, allow_ssh, boot_installed, join_command, on_all,
+    shell, start_x2goserver, up, wait_until_ready,
 };
 use crate::site::BROKER;
-use crate::versions::share_new;
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn lost_homes_and_scheduled_shutdowns_are_noticed_and_close_no_farm() {
     let lab = up(1, 2);
-    let packages = share_new(&lab);
-    let names = [BROKER, HostName::server(1), HostName::server(2)];
-    let [broker, s1, s2] = names.map(|name| boot(&lab, name, &system("desktops-13")));
-    install(&broker, &packages, &["common", "ca", "daemon"]);
+    let boot = |name, packages| boot_installed(&lab, name, "desktops-13", packages);
+    let broker = boot(BROKER, ON_BROKER);
+    let [s1, s2] = [1, 2].map(|number| boot(HostName::server(number), ON_SERVER));
     on_all(&[&broker, &s1, &s2], |host| drop(shell(host, ADD_USERS)));
     shell(&broker, "x2gobroker-setup");
     let join = join_command(&broker, "--any-node --uses 2");
-    on_all(&[&s1, &s2], |server| {
-        install(server, &packages, &["common", "agent"]);
-        shell(server, &join);
-    });
+    on_all(&[&s1, &s2], |server| drop(shell(server, &join)));
     let wait_until_healthy = || {
         for server in ["s1", "s2"] {
             wait_until_ready(&broker, server);
@@ -89,11 +84,9 @@ fn lost_homes_and_scheduled_shutdowns_are_noticed_and_close_no_farm() {
 #[ignore = "needs root and X2Go software; all"]
 fn broker_that_refuses_users_over_ssh_is_named() {
     let lab = up(2, 0);
-    let packages = share_new(&lab);
-    let names = [BROKER, HostName::broker(2)];
-    let [first, second] = names.map(|name| boot(&lab, name, &system("desktops-13")));
-    install(&first, &packages, &["common", "ca", "daemon", "agent"]);
-    install(&second, &packages, &["common", "daemon"]);
+    let boot = |name, packages| boot_installed(&lab, name, "desktops-13", packages);
+    let first = boot(BROKER, &["common", "ca", "daemon", "agent"]);
+    let second = boot(HostName::broker(2), ON_FURTHER_BROKER);
     start_x2goserver(&first);
     shell(&first, "x2gobroker-setup");
     allow_ssh(&second, &first);

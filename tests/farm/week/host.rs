@@ -5,9 +5,11 @@ use std::fs;
 use tests::lab::{Booted, Lab};
 
 use super::plan::Environment;
-use crate::packaged_hosts::{boot, install, shell, start_x2goserver, system, wait_until_ready};
+use crate::packaged_hosts::{
+    ON_SINGLE_HOST, boot, boot_installed, install, shell, start_x2goserver, system,
+    wait_until_ready,
+};
 use crate::site::BROKER;
-use crate::versions::share_new;
 
 pub(crate) struct Host<'a> {
     pub(crate) lab: &'a Lab,
@@ -20,17 +22,17 @@ impl<'a> Host<'a> {
     }
 
     pub(crate) fn with_system(lab: &'a Lab, name: &str) -> Self {
-        Self::with_packages(lab, name, &share_new(lab))
+        Self::configure(lab, boot_installed(lab, BROKER, name, ON_SINGLE_HOST))
     }
 
     pub(crate) fn with_packages(lab: &'a Lab, name: &str, packages: &str) -> Self {
         let system = boot(lab, BROKER, &system(name));
+        install(&system, packages, ON_SINGLE_HOST);
+        Self::configure(lab, system)
+    }
+
+    fn configure(lab: &'a Lab, system: Booted<'a>) -> Self {
         start_x2goserver(&system);
-        install(
-            &system,
-            packages,
-            &["common", "ca", "daemon", "agent", "browser"],
-        );
         fs::write(lab.shared().join("inside.sh"), include_str!("inside.sh")).unwrap();
         fs::write(lab.shared().join("editor.py"), include_str!("editor.py")).unwrap();
         fs::write(lab.shared().join("grab.py"), include_str!("grab.py")).unwrap();

@@ -28,7 +28,7 @@ impl Lab {
     }
 
     /// Like [`Self::boot`], with the Debian system in the folder `root` instead of that of the host.
-    /// Changes of its files stay in memory.
+    /// Layers can precede the folder, each with a colon. Changes of its files stay in memory.
     pub fn boot_system(&self, host: HostName, root: &str) -> anyhow::Result<Booted<'_>> {
         let name = self
             .root
