@@ -10,7 +10,8 @@ use tests::process::{command, run};
 use crate::packaged_hosts::share;
 use crate::repository;
 
-/// The commit of the last released version. Its programs have it in their version.
+/// The commit of the last released version. Its programs have it in their version, whose number can equal ours.
+/// For apt, our packages are newer even then, because only their version has the time of a commit.
 pub(crate) const RELEASED: &str = include_str!("released.txt").trim_ascii();
 
 /// Gives the hosts of a lab the packages under test. Returns their folder there.

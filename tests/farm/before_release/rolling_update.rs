@@ -48,6 +48,9 @@ fn desktops_go_on_during_an_update_of_a_host_that_is_ca_broker_and_server() {
         shell(first, &join_command(first, &options));
     }
     wait_until_ready(first, "broker1");
+    // As docs/install.md asks for such a host.
+    shell(first, "x2gobroker-setup --separate-accounts");
+    assert_separate(first);
     let browsers = Browsers::start(&lab, &farm.hosts, "broker1");
     let steps: [&[HostName]; 4] = [&[B1], &[B2], &[S1], &[S2]];
     let seen = browsers.log_in_during(|worker| farm.update_and_go_back(&steps, worker));
@@ -130,21 +133,16 @@ impl<'a> Farm<'a> {
         seen
     }
 
-    /// Includes what docs/upgrading.md asks for on a broker that is also a server.
+    /// On a broker that is also a server, the accounts must stay separate.
     fn replace_packages(&self, host: &Booted<'_>, direction: Direction) {
-        let has_both_roles = host
-            .exec(&["ls", "/etc/x2go/pki/agent", "/etc/x2go/pki/broker"])
-            .is_ok();
         let [new, released] = &self.packages;
         match direction {
-            Direction::Update => {
-                update(host, new);
-                if has_both_roles {
-                    shell(host, "x2gobroker-setup --separate-accounts");
-                    assert_separate(host);
-                }
-            }
+            Direction::Update => update(host, new),
             Direction::Downgrade => update(host, released),
+        }
+        let identities = ["ls", "/etc/x2go/pki/agent", "/etc/x2go/pki/broker"];
+        if host.exec(&identities).is_ok() {
+            assert_separate(host);
         }
     }
 }
