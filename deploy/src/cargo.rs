@@ -110,7 +110,7 @@ mod tests {
 
     /// Returns the source of a module and its submodules, which are in `folder`.
     fn source(file: &Path, folder: &Path) -> String {
-        let text = fs::read_to_string(file).expect(file.to_str().unwrap());
+        let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("{file:?}: {error}"));
         let declarations = text.lines().filter_map(|line| line.split_once("mod "));
         let submodules = declarations
             .filter_map(|(_, name)| name.strip_suffix(';'))
