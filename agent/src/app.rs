@@ -45,7 +45,7 @@ use crate::notices::file::NoticeFile;
 use crate::notices::program::NoticeProgram;
 use crate::operations::{ACT_TIMEOUT, Operations};
 use crate::queue::Queue;
-use crate::service::displays::report_browsers;
+use crate::service::displays::report_clients;
 use crate::service::farm_sessions::FarmSessions;
 use crate::service::local_starts::{self, LocalStarts};
 use crate::service::tunnel::Tunnels;
@@ -227,8 +227,8 @@ impl App {
             report_sessions(inventory.clone(), rest.stop_token()),
         );
         rest.add(
-            "sessions in browsers",
-            report_browsers(inventory.clone(), rest.stop_token()),
+            "clients of sessions",
+            report_clients(inventory.clone(), rest.stop_token()),
         );
         let tunnels = Tunnels::new(Arc::clone(&proofs), xpra.clone(), serving.stop_token());
         let queue = add_queue(&mut serving, &config, &inventory);

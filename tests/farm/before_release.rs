@@ -14,6 +14,7 @@ mod firefox;
 mod first_host;
 mod gnome;
 mod growing_farm;
+mod handover;
 mod healthy_farm;
 mod ipv6;
 mod kdrive;

@@ -44,6 +44,7 @@ mod forged_sessions;
 mod forgotten_sessions;
 mod gates;
 mod greeter;
+mod handover;
 mod help_desk;
 mod https_client;
 mod idle_sessions;

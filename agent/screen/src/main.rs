@@ -34,6 +34,7 @@ mod session;
 mod session_id;
 mod sound;
 mod startup;
+mod supervised_command;
 mod supervisor;
 mod umask;
 mod viewer;
@@ -63,6 +64,9 @@ struct Options {
     /// Run a program, and wait until it has ended and its session has no windows. An application's session runs this.
     #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
     supervise: Option<Vec<OsString>>,
+    /// Print a command of X2Go Client with the supervisor, if its session should have one. The script client-commands uses this option.
+    #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
+    add_supervisor: Option<String>,
     /// Wait until a session that is being started or resumed accepts a client. A hook of x2goserver uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     wake: Option<SessionId>,
@@ -182,6 +186,10 @@ fn main() -> ExitCode {
             supervise: Some(command),
             ..
         } => supervisor::run(&command),
+        Options {
+            add_supervisor: Some(command),
+            ..
+        } => return runtime::process::finish(NAME, supervised_command::for_x2go_client(&command)),
         Options { own: true, .. } => runtime::process::run(owner::run),
         Options { own: false, .. } => runtime::process::run(connection::run),
     };

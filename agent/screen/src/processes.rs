@@ -63,6 +63,15 @@ pub(super) fn name_of(process: Pid) -> Option<String> {
     status_field(process, "Name:")
 }
 
+/// Returns when a process was started, in clock ticks since the boot; see proc_pid_stat(5).
+pub(super) fn start_time(process: Pid) -> Option<u64> {
+    // A process chooses its name, which need not be UTF-8, and can look like further fields.
+    let stat =
+        String::from_utf8_lossy_owned(fs::read(folder_of_process(process).join("stat")).ok()?);
+    let (_name, fields) = stat.rsplit_once(')')?;
+    fields.split_whitespace().nth(19)?.parse().ok()
+}
+
 /// Returns whether a process was started with this `NAME=VALUE` in its environment.
 pub(super) fn has_variable(process: Pid, variable: &str) -> bool {
     let environment = fs::read(folder_of_process(process).join("environ")).unwrap_or_default();

@@ -9,7 +9,7 @@ use agent::host::programs;
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use proto::screen::{Clipboard, PROGRAM, ScreenRequest};
+use proto::screen::{Clipboard, ScreenRequest};
 use proto::{SessionId, SessionKind, SessionRecord, program_name};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -18,6 +18,7 @@ use super::login::{self, quote};
 use super::processes::{Process, is_running, own_processes};
 use super::session_id::folder_of;
 use super::sound;
+use super::supervised_command::{supervised_program, with_supervisor};
 use super::x11::Display;
 use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
 use crate::workarounds::{QUIET_PERL, WITH_SHORTCUTS, kdrive, spool};
@@ -158,12 +159,12 @@ impl Session {
             SessionKind::KDriveRootless => SessionKind::Rootless,
             other => other,
         };
-        let (command, check) = match programs::application_command(program) {
-            Some(command) if kind == SessionKind::Rootless => (
-                format!("{PROGRAM} --supervise {command}"),
-                print_if_missing(&command),
-            ),
-            _ => (programs::desktop_command(program).to_owned(), String::new()),
+        let (command, check) = match supervised_program(kind, program) {
+            Some(program) if kind.is_rootless() => {
+                (with_supervisor(&program), print_if_missing(&program))
+            }
+            Some(program) => (with_supervisor(&program), String::new()),
+            None => (programs::desktop_command(program).to_owned(), String::new()),
         };
         let command = quote(&[&command.replace(' ', programs::SPACE)]);
         let line = format!(

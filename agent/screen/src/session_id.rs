@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
+use anyhow::{Context as _, Result};
 use nix::unistd::getuid;
 use proto::{SessionId, SessionKind, Username};
 
@@ -24,6 +25,14 @@ pub(super) fn folder_of(id: &SessionId) -> PathBuf {
 
 pub(super) fn own_name() -> Option<Username> {
     Username::parse(&std::env::var("USER").ok()?).ok()
+}
+
+/// Returns the session in the environment, and its kind.
+pub(super) fn current_session() -> Result<(SessionId, SessionKind)> {
+    let session = std::env::var("X2GO_SESSION").context("this is no X2Go session")?;
+    let session = SessionId::parse(&session)?;
+    let kind = own_name().and_then(|user| session.kind(&user));
+    Ok((session, kind.unwrap_or(SessionKind::Rootless)))
 }
 
 pub(super) fn is_kdrive(id: &SessionId) -> bool {

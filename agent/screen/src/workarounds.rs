@@ -16,6 +16,7 @@ pub(crate) mod resize;
 pub(crate) mod resize_relay;
 pub(crate) mod resume;
 pub(crate) mod root_state;
+pub(crate) mod rootless_exit;
 pub(crate) mod screen_saver;
 pub(crate) mod selections;
 pub(crate) mod splash;

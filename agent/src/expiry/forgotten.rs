@@ -135,7 +135,15 @@ impl Forgotten {
             return Vec::new();
         };
         let mut found = Vec::new();
-        for session in self.inventory.snapshot().x2go_sessions() {
+        let snapshot = self.inventory.snapshot();
+        // A session with dependents ends with the session that they belong to, whose own limit counts.
+        let independent = snapshot
+            .x2go_sessions()
+            .filter(|session| !session.has_dependents());
+        let users = BTreeSet::from_iter(independent.map(|session| &session.user));
+        let is_limited =
+            |session: &&Session| !(session.has_dependents() && users.contains(&session.user));
+        for session in snapshot.x2go_sessions().filter(is_limited) {
             let age = self.inventory.suspended_for(&session.id);
             found.extend(
                 age.filter(|age| *age >= shortest)

@@ -35,3 +35,5 @@ pub fn screen_socket(kind: &str, session: &SessionId) -> String {
 
 /// The kind of [`screen_socket`] that exists while a browser has the session.
 pub const OWNER: &str = "owner";
+/// The kind of [`screen_socket`] that exists while only programs of other sessions keep the session from ending.
+pub const DEPENDENTS: &str = "dependents";

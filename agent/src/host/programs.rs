@@ -54,10 +54,12 @@ fn installed_command(
 pub fn application_command(command: &str) -> Option<String> {
     let command = command.replace(SPACE, " ");
     let word = command.split_whitespace().next()?;
-    let mut desktops = DesktopEnvironment::ALL.iter();
-    if word == SessionKind::PUBLISHED
-        || desktops.any(|desktop| [desktop.name, desktop.command].contains(&word))
-    {
+    let is_named = |desktop: &DesktopEnvironment| {
+        desktop.name.eq_ignore_ascii_case(word)
+            || desktop.command == word
+            || desktop.substitutes.contains(&word)
+    };
+    if word == SessionKind::PUBLISHED || DesktopEnvironment::ALL.iter().any(is_named) {
         return None;
     }
     // x2goruncommand recognises this program by its name, and adds options for sound and shared folders.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use netlink_packet_core::{
@@ -47,6 +48,26 @@ fn unix_listeners_with(show_flags: ShowFlags, mut found: impl FnMut(&Path, u32))
         return Err(io::Error::new(io::ErrorKind::Unsupported, text));
     }
     Ok(())
+}
+
+/// Passes each connection to a named Unix socket to `found`: the path or abstract name, and the inode of the client's socket.
+pub fn unix_clients(mut found: impl FnMut(&[u8], u32)) -> io::Result<()> {
+    let request = SockDiagMessage::UnixRequest(UnixRequest {
+        state_flags: StateFlags::ESTABLISHED,
+        inode: 0,
+        show_flags: ShowFlags::NAME | ShowFlags::PEER,
+        cookie: [0xff; 8],
+    });
+    query(request, |socket| {
+        let SockDiagMessage::UnixResponse(socket) = socket else {
+            return;
+        };
+        match (socket.name(), socket.peer()) {
+            (Some(UnixDiagName::Pathname(path)), Some(client)) => found(path.as_bytes(), client),
+            (Some(UnixDiagName::Abstract(name)), Some(client)) => found(name, client),
+            _ => {}
+        }
+    })
 }
 
 /// Returns the TCP ports on which anything listens.
@@ -188,6 +209,30 @@ mod tests {
         // Old kernels ignore the request for users.
         let error = unix_listeners_with(ShowFlags::NAME, |_, _| {}).unwrap_err();
         assert!(error.to_string().contains("Linux 5.3"), "{error}");
+    }
+
+    #[test]
+    fn clients_of_a_unix_socket_are_found_by_its_path_and_by_its_abstract_name() {
+        use std::os::linux::net::SocketAddrExt as _;
+        use std::os::unix::net::{SocketAddr, UnixStream};
+
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("socket");
+        let name = path.to_str().unwrap().as_bytes();
+        for address in [
+            SocketAddr::from_pathname(&path).unwrap(),
+            SocketAddr::from_abstract_name(name).unwrap(),
+        ] {
+            let listener = UnixListener::bind_addr(&address).unwrap();
+            let client = UnixStream::connect_addr(&address).unwrap();
+            let _accepted = listener.accept().unwrap();
+            let mut inodes = Vec::new();
+            super::unix_clients(|found, inode| {
+                inodes.extend((found == name).then_some(u64::from(inode)));
+            })
+            .unwrap();
+            assert_eq!(inodes, [rustix::fs::fstat(&client).unwrap().st_ino]);
+        }
     }
 
     #[test]

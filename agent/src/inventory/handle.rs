@@ -23,7 +23,7 @@ use super::logins::Host;
 use super::reading::{Owner, Reading};
 use super::shutdown::Shutdown;
 use super::state::admission::{LoginStage, Request, Verdict};
-use super::state::{Browsers, KnownKinds, Now, Snapshot, State};
+use super::state::{Clients, KnownKinds, Now, Snapshot, State};
 use super::{drain, profiles};
 
 /// The sessions, reservations, load and drain of this server. Cheap to clone.
@@ -239,9 +239,9 @@ impl Inventory {
         locked(&self.0.state).known_kinds()
     }
 
-    /// Sets the sessions that browsers show. None if that can't be found out.
-    pub(crate) fn set_in_browsers(&self, sessions: Option<BTreeSet<SessionId>>) {
-        self.change(|state, _| state.browsers = sessions.map_or(Browsers::Unknown, Browsers::Show));
+    /// Sets the sessions that have another client than X2Go Client. None if that can't be found out.
+    pub(crate) fn set_clients(&self, kinds: Option<BTreeMap<SessionId, proto::v1::ClientKind>>) {
+        self.change(|state, _| state.clients = kinds.map_or(Clients::Unknown, Clients::Known));
     }
 
     /// Sets the xpra sessions that run on this server.

@@ -38,7 +38,7 @@ use starts::{Start, Starts};
 pub(super) struct State {
     generation: Generation,
     sessions: BTreeMap<SessionId, SessionEntry>,
-    pub(super) browsers: Browsers,
+    pub(super) clients: Clients,
     /// The xpra sessions, and since when each is known.
     xpra: BTreeMap<SessionId, (Session, Instant)>,
     /// Users who have been promised that they can start a session here. These sessions count already.
@@ -156,24 +156,23 @@ pub struct KnownKinds {
     pub xpra: bool,
 }
 
-/// The sessions that browsers show.
+/// The sessions that have another client than X2Go Client.
 #[derive(Debug)]
-pub(super) enum Browsers {
-    Show(BTreeSet<SessionId>),
+pub(super) enum Clients {
+    Known(BTreeMap<SessionId, ClientKind>),
     Unknown,
 }
 
-impl Default for Browsers {
+impl Default for Clients {
     fn default() -> Self {
-        Self::Show(BTreeSet::new())
+        Self::Known(BTreeMap::new())
     }
 }
 
-impl Browsers {
+impl Clients {
     fn kind_of(&self, session: &SessionId) -> ClientKind {
         match self {
-            Self::Show(shown) if shown.contains(session) => ClientKind::Browser,
-            Self::Show(_) => ClientKind::X2go,
+            Self::Known(kinds) => kinds.get(session).copied().unwrap_or(ClientKind::X2go),
             Self::Unknown => ClientKind::Unspecified,
         }
     }
@@ -398,7 +397,7 @@ impl State {
         let x2go = self.sessions.iter().map(|(id, entry)| Session {
             profile: self.counted_profile(id).cloned(),
             client: Client {
-                kind: self.browsers.kind_of(id),
+                kind: self.clients.kind_of(id),
                 ..entry.record.last_client()
             },
             ..entry.session()

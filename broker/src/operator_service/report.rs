@@ -238,6 +238,7 @@ fn session(node: &NodeView, session: &proto::Session) -> Session {
     };
     let client = match (session.state, session.client.kind) {
         _ if session.id.is_xpra() => "xpra",
+        (_, ClientKind::OtherSession) => "other session",
         (SessionState::Suspended, _) | (_, ClientKind::Unspecified) => "",
         (_, ClientKind::X2go) => "X2Go Client",
         (_, ClientKind::Browser) => "browser",

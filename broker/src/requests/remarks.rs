@@ -45,6 +45,21 @@ pub(super) fn add_remarks(
     }
 }
 
+/// Says where the window is, and why the session is still there, if a profile's session is only kept for another one.
+pub(super) fn add_handovers(profiles: &mut [Listed<'_>], view: &FarmView, user: &Username) {
+    for placed in view.sessions_of(user) {
+        if placed.session.has_dependents()
+            && let Some(listed) = profiles
+                .iter_mut()
+                .find(|listed| placed.session.profile.as_ref() == Some(&listed.profile.id))
+        {
+            listed
+                .remark
+                .get_or_insert_with(|| "open in your other session; do not end".to_owned());
+        }
+    }
+}
+
 fn is_news(notice: &Notice, now: u64, with_take_overs: bool) -> bool {
     match notice.cause {
         Cause::TakeOver => with_take_overs && now.saturating_sub(notice.time) < TAKE_OVER_SECONDS,

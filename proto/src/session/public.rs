@@ -42,7 +42,7 @@ pub struct Session {
     pub client: Client,
 }
 
-/// The last client of a session. Only for display, since the user can forge it.
+/// The last client of a session. The user can forge it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Client {
     pub address: Option<IpAddr>,
@@ -63,6 +63,11 @@ impl Session {
 
     pub fn is_rootless(&self) -> bool {
         self.kind().is_some_and(SessionKind::is_rootless)
+    }
+
+    /// Returns whether it only lasts because its end would kill a program of another session.
+    pub fn has_dependents(&self) -> bool {
+        self.client.kind == ClientKind::OtherSession
     }
 
     /// Returns whether the session's ID names the program of this command. x2goserver leaves some characters out.

@@ -12,13 +12,14 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use proto::SessionKind;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::processes::name_of;
 
 pub(super) struct Children {
     exits: SignalFd,
-    /// The program's standard output, until its last writer has closed it.
+    /// The program's standard output, until its last writer has closed it. A desktop keeps the one of x2goruncommand.
     output: Option<PipeReader>,
     program: Pid,
     /// The program's last name. Launchers replace themselves with the real program.
@@ -47,31 +48,33 @@ impl Children {
         clippy::disallowed_methods,
         reason = "an application has no deadline, and needs the environment of the login"
     )]
-    pub(super) fn start(command: &[OsString]) -> Result<Self> {
+    pub(super) fn start(command: &[OsString], kind: SessionKind) -> Result<Self> {
         set_child_subreaper(true)?;
         let signals = SigSet::from(Signal::SIGCHLD);
         let exits = SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
         // Like x2goruncommand, bash also runs scripts that lack a `#!` line.
         let shell = ["--norc", "-c", r#"exec -- "$@""#, "bash"];
-        // With our own standard output, any descendant could keep x2goruncommand from ending the session.
-        let (output, writer) = io::pipe()?;
-        let program = Command::new("/bin/bash")
-            .args(shell)
-            .args(command)
-            .stdout(writer)
-            .spawn()
+        let mut bash = Command::new("/bin/bash");
+        let mut output = None;
+        if kind.is_rootless() {
+            // With our own standard output, any descendant could keep x2goruncommand from ending the session.
+            let (reader, writer) = io::pipe()?;
+            bash.stdout(writer);
+            output = Some(reader);
+        }
+        let program = with_sigchld(|| Ok(bash.args(shell).args(command).spawn()?))
             .context("bash can't be started")?;
-        // Only now, since the program would inherit the mask.
-        signals.thread_block()?;
-        let mut reader = output.try_clone()?;
-        thread::spawn(move || {
-            // The program must not block on a full pipe.
-            io::copy(&mut reader, &mut io::stdout())
-                .or_else(|_| io::copy(&mut reader, &mut io::sink()))
-        });
+        if let Some(output) = &output {
+            let mut reader = output.try_clone()?;
+            thread::spawn(move || {
+                // The program must not block on a full pipe.
+                io::copy(&mut reader, &mut io::stdout())
+                    .or_else(|_| io::copy(&mut reader, &mut io::sink()))
+            });
+        }
         Ok(Self {
             exits,
-            output: Some(output),
+            output,
             program: Pid::from_raw(program.id().try_into()?),
             name: None,
             has_succeeded: None,
@@ -105,11 +108,13 @@ impl Children {
         }
     }
 
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.has_succeeded == Some(true)
+    }
+
     /// Returns the program's name if it has exited without an error.
     pub(super) fn successful_program(&self) -> Option<&str> {
-        self.name
-            .as_deref()
-            .filter(|_| self.has_succeeded == Some(true))
+        self.name.as_deref().filter(|_| self.has_succeeded())
     }
 
     /// Returns the sources that become ready when [`Self::reap`] may have another result.
@@ -117,6 +122,15 @@ impl Children {
         let exits = PollFd::new(&self.exits, PollFlags::IN);
         self.output.iter().map(hang_up_of).chain([exits])
     }
+}
+
+/// Runs `start` with SIGCHLD unblocked, since children inherit the mask. Afterwards, the signal goes to [`Children`].
+pub(super) fn with_sigchld<T>(start: impl FnOnce() -> Result<T>) -> Result<T> {
+    let signals = SigSet::from(Signal::SIGCHLD);
+    signals.thread_unblock()?;
+    let started = start();
+    signals.thread_block()?;
+    started
 }
 
 fn is_closed(pipe: &PipeReader) -> bool {

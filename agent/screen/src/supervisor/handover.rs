@@ -6,6 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use nix::unistd::Pid;
 use proto::SessionId;
 use proto::screen::{MAX_HANDOVER_SESSIONS, Report};
 
@@ -14,14 +15,26 @@ use crate::session::{is_ending, own_sessions};
 use crate::session_id::{folder_of, own_name};
 
 /// Leaves the report for a browser's connection. `successful_program` is None if the program has failed.
-pub(super) fn write_report(successful_program: Option<&str>) -> Result<()> {
-    let session = SessionId::parse(&std::env::var("X2GO_SESSION")?)?;
-    let others = successful_program.map(|program| candidates(&session, program));
-    let report = Report::NoWindow(others.unwrap_or_default());
-    Ok(fs::write(report_file(&session), report.to_string())?)
+pub(super) fn write_report(
+    session: &SessionId,
+    successful_program: Option<&str>,
+    dependents: &[Pid],
+) -> Result<()> {
+    let others = match (successful_program, dependents) {
+        (None, []) => Vec::new(),
+        (Some(program), []) => candidates(session, &instances_of(program)),
+        _ => candidates(session, dependents),
+    };
+    let report = Report::NoWindow(others);
+    Ok(fs::write(report_file(session), report.to_string())?)
 }
 
-/// Returns the report, if the session has ended with one.
+pub(super) fn remove_report(session: &SessionId) {
+    // Most sessions have none.
+    let _ = fs::remove_file(report_file(session));
+}
+
+/// Returns the report, if the session has ended or was suspended with one.
 pub(crate) fn read_report(session: &SessionId) -> Option<Report> {
     Report::parse(&fs::read_to_string(report_file(session)).ok()?)
 }
@@ -30,16 +43,19 @@ fn report_file(session: &SessionId) -> PathBuf {
     folder_of(session).join("x2gobroker-report")
 }
 
-/// Returns the user's other sessions that run this program. If none does, returns all: a launcher can have another name.
-fn candidates(own: &SessionId, program: &str) -> Vec<SessionId> {
+fn instances_of(program: &str) -> Vec<Pid> {
+    let processes = own_processes().map(|process| process.pid);
+    Vec::from_iter(processes.filter(|process| name_of(*process).as_deref() == Some(program)))
+}
+
+/// Returns the user's other sessions that run one of these processes. If none does, returns all: a launcher can have another
+/// name than its program.
+fn candidates(own: &SessionId, instances: &[Pid]) -> Vec<SessionId> {
     let mut sessions = own_sessions();
     sessions.retain(|session| session != own && !is_ending(session));
     // The children of an X server can have its command line.
     sessions.sort();
     sessions.dedup();
-    let instances =
-        own_processes().filter(|process| name_of(process.pid).as_deref() == Some(program));
-    let instances = Vec::from_iter(instances.map(|process| process.pid));
     let has_instance = |session: &SessionId| {
         let display = own_name().and_then(|user| session.display(&user));
         display.is_some_and(|number| {

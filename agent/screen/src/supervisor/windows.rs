@@ -15,6 +15,7 @@ use x11rb::protocol::xproto::{
 use x11rb::rust_connection::RustConnection;
 
 use crate::startup::is_visible;
+use crate::workarounds::rootless_exit::map_placeholder;
 use crate::x11::{Display, managed_windows, root_of};
 
 pub(super) struct WindowTracker {
@@ -23,6 +24,7 @@ pub(super) struct WindowTracker {
     open: BTreeSet<Window>,
     /// A splash screen does not count: a long pause can follow it.
     has_had_window: bool,
+    placeholder: Option<Window>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +49,7 @@ impl WindowTracker {
             x: connect().ok(),
             open: BTreeSet::new(),
             has_had_window: false,
+            placeholder: None,
         }
     }
 
@@ -83,6 +86,20 @@ impl WindowTracker {
             };
         }
         has_events
+    }
+
+    /// Keeps x2goagent from ending the session for its lack of windows.
+    pub(super) fn prevent_exit(&mut self) {
+        if let (Some(x), None) = (&self.x, self.placeholder) {
+            self.placeholder = map_placeholder(x).ok();
+        }
+    }
+
+    pub(super) fn allow_exit(&mut self) {
+        if let (Some(x), Some(placeholder)) = (&self.x, self.placeholder.take()) {
+            // The next observation notices a closed display.
+            let _ = x.destroy_window(placeholder).map(|sent| sent.check());
+        }
     }
 
     pub(super) fn socket(&self) -> Option<BorrowedFd<'_>> {

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use proto::notice::Cause;
+use proto::v1::ClientKind;
 use proto::{AtDeadline, Deadline, Drain, SessionProfileId, Username};
 use runtime::{Clock, ManualClock, UnixTime};
 use tokio::task::JoinSet;
@@ -95,6 +96,17 @@ fn request(user: &str, profile: &str) -> Request {
         would_fail: false,
         call: None,
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn session_with_dependents_lasts_while_its_user_has_another_session() {
+    let fixture = Fixture::new(limits()).await;
+    let server = &fixture.server;
+    server.session_on(51, "alice", "R");
+    let kept = ["alice", "bob"].map(|user| (server.session(user, "S"), ClientKind::OtherSession));
+    server.inventory.set_clients(Some(kept.into()));
+    fixture.wait(29, &[]).await;
+    fixture.wait_until_ran(&["bob terminatesession"]).await;
 }
 
 /// The row of a user in another time zone looks like this, too.

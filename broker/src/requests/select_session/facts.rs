@@ -102,7 +102,15 @@ impl Applicant<'_> {
     /// Returns whether the client can resume this session.
     pub(super) fn can_resume(&self, session: &Session) -> bool {
         match self.client {
-            Client::Basic | Client::Choosing => session.is_resumable(),
+            Client::Basic | Client::Choosing => {
+                // X2Go Client would offer to end it, without a warning.
+                let is_kept_for_other_profile = session.has_dependents()
+                    && session
+                        .profile
+                        .as_ref()
+                        .is_some_and(|id| *id != self.profile.id);
+                session.is_resumable() && !is_kept_for_other_profile
+            }
             Client::Browser(wanted) => {
                 session.is_resumable() && wanted.accepts(session, self.profile)
             }

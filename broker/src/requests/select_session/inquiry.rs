@@ -343,16 +343,15 @@ fn note_failure<'a>(
     Outcome::Failed(why)
 }
 
-/// Agents offer what X2Go Client can resume. For a browser, the profile of a session matters, which only the view knows.
+/// Agents offer what X2Go Client could resume. The profile of a session also matters, which only the view knows.
 fn suits_client(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) -> bool {
     let applicant = &facts.applicant;
     let mut sessions = server.occupancy.get(applicant.user).sessions.iter();
-    !applicant.is_browser()
-        || applicant.can_resume(
-            sessions
-                .find(|session| session.id == record.id)
-                .unwrap_or(&record.summary()),
-        )
+    applicant.can_resume(
+        sessions
+            .find(|session| session.id == record.id)
+            .unwrap_or(&record.summary()),
+    )
 }
 
 /// Returns whether a session is known to be of another profile, and of another kind or command. A user who opens an

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use proto::v1::ClientKind;
 use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness, SessionProfileId, SessionRecord};
 use tokio::time::Instant;
 
@@ -328,6 +329,14 @@ fn mesh_server(words: &[&str]) -> TestServer {
         .into_iter()
         .map(|record| proto::Session {
             profile: Some(of_profile.clone()),
+            client: proto::Client {
+                address: None,
+                kind: if has("kept") {
+                    ClientKind::OtherSession
+                } else {
+                    ClientKind::X2go
+                },
+            },
             ..record.summary()
         });
     let mut snapshot = snapshot(1, 1, sessions.collect());

@@ -446,6 +446,23 @@ fn application_does_not_suspend_the_desktop_of_another_profile() {
 }
 
 #[test]
+fn session_that_is_kept_for_another_one_is_offered_only_with_its_own_profile() {
+    check(
+        "rootless",
+        &[
+            (
+                "s1 other-profile kept",
+                "admit s1: suspended, admit s1 new: slot => new on s1",
+            ),
+            (
+                "s1 suspended kept",
+                "admit s1 existing patiently: suspended => resume on s1",
+            ),
+        ],
+    );
+}
+
+#[test]
 fn desktop_of_another_profile_is_taken_over_unless_its_command_differs() {
     let asked = "admit s1 existing patiently: running";
     let taken = format!("{asked}, suspend s1: ok, {asked} => resume on s1");

@@ -41,6 +41,7 @@ pub(super) struct SessionRow {
     id: String,
     resume: Resume,
     can_suspend: bool,
+    has_dependents: bool,
     server_down: bool,
 }
 
@@ -84,6 +85,7 @@ impl SessionRow {
             id: session.id.to_string(),
             resume,
             can_suspend: session.state == SessionState::Running && session.is_resumable(),
+            has_dependents: session.has_dependents(),
             server_down: own.server_down,
         }
     }
