@@ -144,7 +144,7 @@ impl Authenticator {
     pub(crate) fn at_operator_page(&self) -> Self {
         Self {
             client_kind: None,
-            ..self.at("operator page")
+            ..self.at(proto::LoginProof::OPERATOR_PAGE)
         }
     }
 

@@ -123,6 +123,18 @@ impl LoginProof {
         claims.build().to_vec().unwrap_or_default()
     }
 
+    /// The name of the operator page in audiences. Names of brokers have no spaces.
+    pub const OPERATOR_PAGE: &str = "operator page";
+
+    /// Returns whether it is valid only at the operator page.
+    pub fn is_for_operator_page(&self) -> bool {
+        let site = self
+            .audience
+            .split_once(" at ")
+            .map(|(_mechanism, site)| site);
+        site == Some(Self::OPERATOR_PAGE)
+    }
+
     /// Decodes claims; returns None if they are malformed.
     pub fn from_claims(bytes: &[u8]) -> Option<Self> {
         let claims = ClaimsSet::from_slice(bytes).ok()?;

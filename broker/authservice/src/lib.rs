@@ -36,5 +36,6 @@ pub mod service;
 mod shadow;
 mod sign_on;
 pub mod socket;
+mod system_accounts;
 pub mod waiting_logins;
 mod xpra;

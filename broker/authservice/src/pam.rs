@@ -22,7 +22,7 @@ use tracing::{error, info, warn};
 use zeroize::Zeroizing;
 
 use crate::answers::{Answers, looks_like_code};
-use crate::{failure_counters, shadow};
+use crate::{failure_counters, shadow, system_accounts};
 
 /// The PAM service and its options.
 #[derive(Clone, Debug)]
@@ -80,6 +80,12 @@ pub fn ask(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>)
     let has_no_password = question.password.is_empty();
     match question.account_check {
         AccountCheck::Unspecified if has_no_password => PamVerdict::Refused.into(),
+        // Like a wrong password, as at sshd.
+        AccountCheck::Unspecified if system_accounts::is_barred(question) => {
+            let user = &question.user;
+            info!(%user, "root and local system accounts can't log in; if this is a person, lower UID_MIN in /etc/login.defs");
+            PamVerdict::Refused.into()
+        }
         AccountCheck::Broker | AccountCheck::Sshd | AccountCheck::SignOn
             if shadow::is_closed(&question.user) =>
         {

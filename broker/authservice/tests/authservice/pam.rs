@@ -68,6 +68,47 @@ async fn only_valid_accounts_with_the_right_password_are_granted() {
 
 #[tokio::test]
 #[ignore = "needs root"]
+async fn passwords_of_root_and_system_accounts_count_only_at_the_operator_page() {
+    use PamVerdict::{Granted, Refused};
+
+    let site = PamSite::start(&[]);
+    let now = runtime::milliseconds(Clock::system().since_epoch());
+    let request = |page| {
+        let facts = begin(None, [10, 77, 0, 20].into(), now, Duration::from_secs(60));
+        let draft = Draft::new(facts.unwrap(), page, &Mechanism::Pam).unwrap();
+        v1::ProofRequest {
+            basis: v1::ProofBasis::Password.into(),
+            claims: draft.proof().to_claims(),
+            previous: None,
+        }
+    };
+    let mut asked = JoinSet::new();
+    for (name, page, expected) in [
+        ("toor", None, Refused),
+        ("toor", Some(""), Refused),
+        ("toor", Some("user page "), Refused),
+        ("service", Some(""), Refused),
+        ("alice", Some(""), Granted),
+        ("toor", Some(LoginProof::OPERATOR_PAGE), Granted),
+    ] {
+        let (pam, proof) = (site.pam(), page.map(request));
+        asked.spawn(async move {
+            let user = BrokerUser::parse(name).unwrap();
+            let password = Secret::new(format!("pw-{name}"));
+            let answer = pam.ask(&user, &password, "", proof).await.unwrap();
+            assert_eq!(answer.verdict, expected, "{name} at {page:?}");
+        });
+    }
+    asked.join_all().await;
+    let user = BrokerUser::parse("toor").unwrap();
+    let [old, new] = ["pw-toor", "Another-pass-4711"].map(|text| Secret::new(text.to_owned()));
+    let changed = site.pam().change(&user, &old, &new, "", None).await;
+    assert_eq!(changed.unwrap().verdict, Refused);
+    site.wait_for_log("lower UID_MIN");
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
 async fn refusals_do_not_tell_whether_the_account_exists() {
     let site = PamSite::start(&[]);
     let mut asked = JoinSet::new();

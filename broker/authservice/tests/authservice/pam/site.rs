@@ -45,6 +45,9 @@ const ACCOUNTS: &[(&str, &str)] = &[
     ("crashy", "%:20000:0:99999:7:::"),
     ("odd", "%:20000:0:99999:7:::"),
     ("long", "%:20000:0:99999:7:::"),
+    // These have the IDs 0 and 998.
+    ("toor", "%:20000:0:99999:7:::"),
+    ("service", "%:20000:0:99999:7:::"),
 ];
 
 impl PamSite {
@@ -316,6 +319,11 @@ fn write_accounts(dir: &Path) {
         };
         let account = account.replace('%', &hash(&password));
         let account = account.replace("TODAY", &today());
+        let id = match *name {
+            "toor" => 0,
+            "service" => 998,
+            _ => id,
+        };
         passwd += &format!("{name}:x:{id}:{id}::/:/bin/sh\n");
         shadow += &format!("{name}:{account}\n");
     }
