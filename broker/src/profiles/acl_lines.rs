@@ -1,5 +1,6 @@
 //! Where the lists of an ACL are written, to tell operators which one has decided.
 
+use super::open_access::is_empty;
 use super::section_reader::SectionReader;
 use crate::access::acl::Reason;
 
@@ -9,7 +10,12 @@ pub(crate) struct AclLines([Option<u32>; KEYS.len()]);
 
 impl AclLines {
     pub(super) fn read(reader: &SectionReader<'_>) -> Self {
-        Self(KEYS.map(|key| Some(reader.entry(key)?.line)))
+        // It can close the profile.
+        let emptied = |key: &str| {
+            let entry = reader.section.get(key);
+            entry.filter(|entry| is_empty(entry) && key.ends_with("-allow"))
+        };
+        Self(KEYS.map(|key| Some(reader.entry(key).or(emptied(key))?.line)))
     }
 
     /// Returns a sentence about the lists behind a reason.

@@ -6,6 +6,7 @@ use runtime::nearest;
 use super::key_types::{client_keys, is_broker_key};
 use super::literal::{is_plain_list, list_items};
 use super::name_lists::shortened;
+use super::open_access::close_if_emptied;
 use super::query_mode::{AgentQueryMode, HostKeyPolicy};
 use super::reference::BROKER_KEYS;
 use super::section_reader::SectionReader;
@@ -22,11 +23,12 @@ pub(super) fn acl(reader: &mut SectionReader<'_>) -> Acl {
             refuse_unknown_rule(reader, entry);
         });
     }
-    Acl {
+    let acl = Acl {
         clients: read_rules(reader, "clients", ClientPattern::parse, &ClientPattern::Any),
         users: name_rules(reader, Kind::User, "users", parse_user),
         groups: name_rules(reader, Kind::Group, "groups", parse_group),
-    }
+    };
+    close_if_emptied(reader, acl)
 }
 
 fn refuse_unknown_rule(reader: &mut SectionReader<'_>, entry: &Entry) {

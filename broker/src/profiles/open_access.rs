@@ -1,17 +1,51 @@
-//! Warnings about profiles that look restricted, but are open.
+//! Profiles that look restricted, but would be open.
 
 use std::collections::HashSet;
 
+use super::key_types::NOT_SET;
 use super::section_reader::SectionReader;
 use crate::access::acl::{Acl, List as _, NameList, Rules};
 use crate::ini::{Entry, Ini, Problem};
 
+/// Closes a profile that is open only because an allow list in its own section is empty, as after the removal of its last
+/// entry. Files that list all keys have other empty lists, which keep their meaning.
+pub(super) fn close_if_emptied(reader: &mut SectionReader<'_>, mut acl: Acl) -> Acl {
+    let section = reader.section;
+    let emptied = |key| section.get(key).filter(|entry| is_empty(entry));
+    let is_open =
+        |entry: &&Entry| !is_open_on_purpose(reader, &acl, entry) && acl.admits_strangers();
+    let cancels_list = |_: &&Entry| {
+        let inherited = reader.ini.defaults().get(CLIENTS);
+        inherited.is_some_and(|entry| {
+            !is_empty(entry) && entry.value != NOT_SET && !entry.value.eq_ignore_ascii_case("ALL")
+        })
+    };
+    let opens_to_all_clients =
+        |entry: &&Entry| acl.clients.is_none() && (cancels_list(entry) || is_open(entry));
+    let entry = if let Some(entry) = emptied(USERS).or(emptied(GROUPS)).filter(is_open) {
+        (acl.users, acl.groups) = (Some(Rules::default()), None);
+        entry
+    } else if let Some(entry) = emptied(CLIENTS).filter(opens_to_all_clients) {
+        acl.clients = Some(Rules::default());
+        entry
+    } else {
+        return acl;
+    };
+    let text = "this list is empty, so the profile admits nobody; fill the list, or write not-set to remove it";
+    reader.warning(entry, text);
+    acl
+}
+
+pub(super) fn is_empty(entry: &Entry) -> bool {
+    ["", "[]"].contains(&entry.value.as_str())
+}
+
 /// Reports the allow lists that are empty, although their profile is open. Lists that are not empty are analysed in
 /// [`super::idle_rules`].
 pub(super) fn report_empty_lists(reader: &mut SectionReader<'_>, acl: &Acl) {
-    for key in [USERS, GROUPS, "acl-clients-allow"] {
+    for key in [USERS, GROUPS, CLIENTS] {
         let entry = reader.ini.get(&reader.section.name, key);
-        let Some(entry) = entry.filter(|entry| ["", "[]"].contains(&entry.value.as_str())) else {
+        let Some(entry) = entry.filter(|entry| is_empty(entry)) else {
             continue;
         };
         // Only now, because thousands of profiles may inherit a long list.
@@ -118,6 +152,7 @@ fn is_own(reader: &SectionReader<'_>, entry: &Entry) -> bool {
 
 const USERS: &str = "acl-users-allow";
 const GROUPS: &str = "acl-groups-allow";
+const CLIENTS: &str = "acl-clients-allow";
 /// Enough to show the mistake.
 const MAX_WARNINGS: usize = 100;
 
@@ -138,16 +173,76 @@ mod tests {
     }
 
     #[test]
+    fn emptied_allow_list_opens_no_profile() {
+        for (defaults, own) in [
+            ("", "acl-users-allow="),
+            ("", "acl-users-allow=\"\""),
+            ("", "acl-groups-allow = []"),
+            ("", "acl-users-allow=\nacl-groups-allow="),
+            ("", "acl-users-allow=\nacl-clients-allow=10.0.0.1"),
+            ("acl-users-allow=ann", "acl-users-allow="),
+            ("acl-users-allow=ALL", "acl-groups-allow="),
+            (
+                "acl-groups-allow=ALL\nacl-groups-deny=guests",
+                "acl-users-allow=",
+            ),
+            ("", "acl-clients-allow="),
+            ("acl-clients-allow=10/8", "acl-clients-allow="),
+            (
+                "acl-clients-allow=10/8",
+                "acl-users-allow=ann\nacl-clients-allow=",
+            ),
+            (
+                "acl-clients-allow=10/8",
+                "acl-users-allow=ALL\nacl-clients-allow=",
+            ),
+        ] {
+            let (audience, warnings) = check(defaults, own);
+            assert_eq!(audience, "nobody", "{defaults} | {own}");
+            assert!(
+                warnings.contains("admits nobody"),
+                "{defaults} | {own}: {warnings}"
+            );
+        }
+    }
+
+    #[test]
+    fn other_empty_lists_count_as_unset() {
+        let everybody = "everybody, from anywhere";
+        for (defaults, own, audience) in [
+            ("acl-users-allow=\nacl-clients-allow=", "", everybody),
+            (
+                "",
+                "acl-users-allow=ALL\nacl-groups-allow=\nacl-clients-allow=",
+                everybody,
+            ),
+            (
+                "acl-clients-allow=ALL",
+                "acl-users-allow=ann\nacl-clients-allow=",
+                "ann, from anywhere",
+            ),
+            (
+                "",
+                "acl-users-allow=\nacl-groups-allow=adm\nacl-clients-allow=",
+                "group adm, from anywhere",
+            ),
+            (
+                "acl-users-allow=ann",
+                "acl-groups-allow=",
+                "ann, from anywhere",
+            ),
+        ] {
+            assert_eq!(check(defaults, own).0, audience, "{defaults} | {own}");
+        }
+    }
+
+    #[test]
     fn profile_that_looks_restricted_but_is_open_gets_a_warning() {
         let empty = "an empty list";
         let overridden = "= ALL in line";
         let swallowed = "text before it";
         for (defaults, own, expected) in [
-            ("", "acl-users-allow=", empty),
-            ("", "acl-groups-allow = []", empty),
             ("acl-groups-allow=", "", empty),
-            ("acl-users-allow=ann", "acl-users-allow=", empty),
-            ("acl-users-allow=ALL", "acl-groups-allow=", empty),
             ("", "acl-users-allow=ann\nacl-clients-allow=", "all clients"),
             ("acl-users-allow=ALL", "acl-groups-allow=adm", overridden),
             ("acl-groups-allow=ALL", "acl-users-allow=ann", overridden),

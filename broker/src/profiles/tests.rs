@@ -306,9 +306,9 @@ fn profiles_with_published_applications_are_known() {
 #[test]
 fn lists_of_users_are_read_as_meant() {
     for (rule, visible) in [
-        ("acl-users-allow=", true),
-        ("acl-users-allow=\"\"", true),
-        ("acl-users-allow=[]", true),
+        ("acl-users-allow=", false),
+        ("acl-users-allow=\"\"", false),
+        ("acl-users-allow=[]", false),
         ("acl-users-allow=,", false),
         ("acl-users-allow=\nacl-users-deny=bob", false),
         ("acl-users-allow=\"alice\"", true),
