@@ -48,7 +48,7 @@ pub const SETTINGS: &[KeyDoc] = &[
     key("X2GOBROKER_CONFIG", "path", "/etc/x2go/x2gobroker.conf", "Main configuration file, also read by x2gobrokerctl. The file must exist unless this variable is unset and /etc/x2go/broker does not exist."),
     key("X2GOBROKER_SESSIONPROFILES", "path", "/etc/x2go/broker/x2gobroker-sessionprofiles.conf", "Session profile file, unless session-profiles is set."),
     key("X2GOBROKER_DEFAULT_BACKEND", "inifile or zeroconf", "inifile", "Backend for URLs that do not specify a backend."),
-    key("X2GOBROKER_DEBUG", "0 or 1", "0", "Enable debug logging and, unless allow-get is set, GET requests."),
+    key("X2GOBROKER_DEBUG", "0 or 1", "0", "Enable debug logging."),
     key("X2GOBROKER_DAEMON_USER", "user", "x2gobroker", "User that the broker switches to with --drop-privileges."),
     key("X2GOBROKER_DAEMON_GROUP", "group", "x2gobroker", "Group that the broker switches to with --drop-privileges."),
     key("X2GOBROKER_AUTHSERVICE_SOCKET", "path", "/run/x2gobroker/x2gobroker-authservice.socket", "Socket of x2gobroker-authservice(8)."),

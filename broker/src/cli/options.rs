@@ -58,8 +58,7 @@ pub(super) struct DaemonOptions {
     #[arg(short, long, value_name = "[ADDRESS:]PORT")]
     pub(super) bind: Option<String>,
 
-    /// Enable debug logging and, unless allow-get = no is set, accept GET requests. GET requests
-    /// carry the password in the URL, where proxies may log it.
+    /// Enable debug logging.
     #[arg(short, long)]
     pub(super) debug: bool,
 

@@ -82,11 +82,7 @@ impl FrontendConfig {
         legacy_agents: &LegacyAgentsConfig,
     ) -> Self {
         let url_base = raw.text("global", "my-uccs-url-base");
-        // The debug mode allows GET, unless the operator has decided.
-        let allow_get = match raw.entry("http", "allow-get") {
-            Some(_) => raw.flag("http", "allow-get"),
-            None => process.debug,
-        };
+        let allow_get = raw.flag("http", "allow-get");
         if let Some(backend) = raw.entry(ENV, "X2GOBROKER_DEFAULT_BACKEND")
             && !["inifile", "zeroconf"].contains(&backend.value())
         {

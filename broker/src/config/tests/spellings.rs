@@ -125,6 +125,7 @@ fn values_of_defaults_conf_may_be_quoted() {
     let (config, problems) = read("", defaults, &[]).unwrap();
     assert_eq!(problems, Vec::<String>::new());
     assert!(config.process.debug);
+    assert!(!config.frontends.allow_get, "GET puts passwords into URLs");
     assert_eq!(config.process.user, "broker");
     let here = tempfile::tempdir().unwrap();
     let file = here.path().join("defaults.conf");
