@@ -37,7 +37,10 @@ impl JoinToken {
     /// Also parses the whole output of `x2gobroker-ca token`.
     /// Mail programs, chats and terminals add line breaks, quotes, and marks of citations.
     fn parse(text: &str) -> Option<Self> {
-        let command = text.rsplit("x2gobroker-join").next()?;
+        let command = match text.split_once('|') {
+            Some((echo, _join)) => echo.rsplit_once("echo ")?.1,
+            None => text.rsplit("x2gobroker-join").next()?,
+        };
         let token: String = command
             .split(|c: char| c.is_whitespace() || c == '>')
             .collect();
@@ -113,6 +116,7 @@ mod tests {
                 format!("“{text}”."),
                 format!("`x2gobroker-join {text}`"),
                 format!("Run as root on s1:\n  x2gobroker-join {text}\n"),
+                format!("Run as root on up to 9 new hosts:\n  echo {text} | x2gobroker-join -\n"),
             ] {
                 assert_eq!(copied.parse(), Ok(token.clone()), "{copied}");
             }

@@ -54,8 +54,10 @@ impl Ca {
     fn token(&self, options: &[&str]) -> String {
         let address = self.address.to_string();
         let text = self.run("token", &[&["--address", &address], options].concat());
-        let (_, token) = text.split_once("x2gobroker-join ").unwrap();
-        token.trim().to_owned()
+        let is_piped = text.contains("x2gobroker-join -");
+        assert_eq!(is_piped, options.contains(&"--uses"), "{text}");
+        let token = text.split_whitespace().find(|word| word.contains('@'));
+        token.unwrap().to_owned()
     }
 
     /// Returns the command that joins the host `node`, whose files are in a folder of its own.

@@ -46,7 +46,13 @@ pub(crate) fn token(token: &JoinToken, request: &TokenRequest) -> String {
         Role::Broker | Role::Gateway => " (after the installation of x2gobroker-daemon)",
         Role::Operator | Role::Auth | Role::Ca => "",
     };
-    format!("Run as root {hosts}{package}:\n  x2gobroker-join {token}\n")
+    // All users can read the arguments of a program, and this token stays valid after its use. The shell runs echo itself.
+    let command = if request.uses > 1 {
+        format!("echo {token} | x2gobroker-join -")
+    } else {
+        format!("x2gobroker-join {token}")
+    };
+    format!("Run as root {hosts}{package}:\n  {command}\n")
 }
 
 pub(crate) fn issue(issued: &Issued) -> String {

@@ -147,7 +147,7 @@ fn each_example_works() {
     };
     run(FIRST_HOSTS);
     let join = join_command(broker, "--any-node --uses 2");
-    let token = join.rsplit(' ').next().unwrap();
+    let token = join.split(' ').find(|word| word.contains('@')).unwrap();
     shell(server, &format!("echo {token} >/root/join-token"));
     run(NEW_SERVER);
     wait_until_ready(broker, "s1");
