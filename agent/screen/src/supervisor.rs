@@ -64,7 +64,10 @@ pub(super) fn run(command: &[OsString]) -> Result<()> {
         if supervisor.hold()? == HoldOutcome::Resumed {
             handover::remove_report(&supervisor.session);
             supervisor.windows = WindowTracker::connect();
-            supervisor.children = Children::start(command, kind)?;
+            // A user at the limit of processes must not lose the dependents.
+            if let Ok(children) = Children::start(command, kind) {
+                supervisor.children = children;
+            }
         } else if supervisor.windows.observe() != WindowState::Open {
             break;
         }

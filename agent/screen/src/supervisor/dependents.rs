@@ -13,7 +13,7 @@ use agent::host::sockets::unix_clients;
 use nix::unistd::Pid;
 use proto::SessionId;
 
-use crate::processes::{folder_of_process, name_of, own_processes, start_time};
+use crate::processes::{Process, folder_of_process, own_processes, start_time};
 use crate::runtime_dir::RuntimeDir;
 use crate::session::{agent_of, is_ending, own_sessions};
 use crate::session_id::own_name;
@@ -85,16 +85,25 @@ fn search(session: &SessionId) -> Option<Vec<Connection>> {
     let displays = BTreeSet::from_iter(sessions.filter_map(|other| other.display(&user)));
     let by_socket = clients_of(&displays)?;
     let mut found = Vec::new();
-    for process in own_processes().map(|process| process.pid) {
+    for process in own_processes()
+        .filter(can_have_work)
+        .map(|process| process.pid)
+    {
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             connections_of(process, &by_socket).partition(|connection| connection.display == own);
         let is_older = || start_time(process).is_some_and(|start| start < session_start);
-        let has_no_work = || name_of(process).is_some_and(|name| WITHOUT_WORK.contains(&&*name));
-        if !here.is_empty() && (!elsewhere.is_empty() || is_older()) && !has_no_work() {
+        if !here.is_empty() && (!elsewhere.is_empty() || is_older()) {
             found.extend(here);
         }
     }
     Some(found)
+}
+
+/// This program and the sound servers would keep a session for ever, and have nothing to lose. Their command lines count,
+/// since our processes rename themselves.
+fn can_have_work(process: &Process) -> bool {
+    let program = process.arguments().next().unwrap_or_default();
+    !WITHOUT_WORK.contains(&program.rsplit('/').next().unwrap_or_default())
 }
 
 /// Returns the display for each client's socket, named as in `/proc/PID/fd`.
@@ -140,10 +149,8 @@ fn listen(session: &SessionId) -> Option<UnixListener> {
     listener.ok()
 }
 
-/// This program, and the sound servers that all sessions of a user share. They would keep a session for ever, and have no
-/// work to lose. The kernel keeps 15 bytes of a name.
 const WITHOUT_WORK: [&str; 4] = [
-    "x2gobroker-scre",
+    "x2gobroker-screen",
     "pipewire",
     "pipewire-pulse",
     "pulseaudio",
