@@ -198,10 +198,8 @@ pub(crate) fn allow_ssh(from: &Booted<'_>, to: &Booted<'_>) {
 
 /// Runs a script as root, and returns its output.
 pub(crate) fn shell(host: &Booted<'_>, script: &str) -> String {
-    crate::units::run(
-        host,
-        &format!("export DEBIAN_FRONTEND=noninteractive; {script}"),
-    )
+    let script = format!("export DEBIAN_FRONTEND=noninteractive; {script}");
+    host.exec(&["sh", "-ec", &script]).unwrap()
 }
 
 /// Requests the session profiles of alice, as X2Go Client does.
