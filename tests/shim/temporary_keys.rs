@@ -268,8 +268,7 @@ async fn two_hundred_concurrent_keys_are_installed_and_removed() {
             let user = format!("user{}", 1 + number / 2);
             let mut tries = 0;
             // Retry: a busy machine may exceed ADD_KEY_TIMEOUT with so many keys.
-            // The first keys must outlive all ten attempts of the last.
-            while outcome(&mut client, &user, key(number % 2, 70)).await
+            while outcome(&mut client, &user, key(number % 2, 10)).await
                 != v1::KeyOutcome::Installed
             {
                 tries += 1;
