@@ -43,12 +43,12 @@ use proto::logins::LoginRules;
 use proto::v1::ProofBasis;
 use proto::{AccountCheck, BrokerUser, Dialogue, LoginClient, NodeId, PamVerdict, Username};
 use runtime::Clock;
-use std::net::IpAddr;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
 use crate::config::{AuthConfig, Mechanism};
 use crate::telemetry::audit::Audit;
+use crate::net::ClientAddress;
 use account::Standing;
 use attempt::Attempt;
 use audit::{CheckedBy, Report};
@@ -161,7 +161,7 @@ impl Authenticator {
         &self,
         config: &AuthConfig,
         user: &BrokerUser,
-        client: IpAddr,
+        client: ClientAddress,
         first: u64,
     ) -> Result<(), WhyDenied> {
         let Parts {
@@ -201,7 +201,7 @@ impl Authenticator {
 
     /// Returns when the login of an AUTHID has been ended. Its expiry does not count. Keeps checking the account for a
     /// user at `client`.
-    pub(crate) async fn withdrawn(&self, config: &AuthConfig, authid: &Secret, client: IpAddr) {
+    pub(crate) async fn withdrawn(&self, config: &AuthConfig, authid: &Secret, client: ClientAddress) {
         let Parts {
             authids, shared, ..
         } = &*self.parts;
@@ -392,7 +392,7 @@ impl Authenticator {
         if matches!(checked, Err(WhyDenied::Expired)) {
             if attempt.replaces_password() || self.is_at_user_page() {
                 // It counted as a failure, for which the change would have to wait.
-                self.parts.shared.forgive(user, client);
+                self.parts.shared.forgive(user, client.peer());
             }
             if attempt.replaces_password() {
                 return Ok(Issued::default());
@@ -492,14 +492,14 @@ impl Authenticator {
         config: &AuthConfig,
         account: &Username,
         server: &NodeId,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<ServerGuesses, WhyDenied> {
         ServerGuesses::begin(
             &self.parts.shared,
             &config.failures,
             account,
             server,
-            client,
+            client.peer(),
         )
     }
 

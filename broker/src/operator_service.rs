@@ -201,7 +201,7 @@ impl Operator for OperatorService {
         let has_account = self.ended_logins.end(&user, now).await;
         info!(%user, "an operator has ended the logins of a user");
         if let Some(caller) = request.extensions().get::<PeerIdentity>() {
-            let record = Record::new("decision", "", caller.address.ip())
+            let record = Record::new("decision", "", caller.address.ip().into())
                 .with(Field::Task, "end logins")
                 .with(Field::User, user.as_str())
                 .with(Field::Operator, caller.subject.node.as_str());

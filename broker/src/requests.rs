@@ -24,13 +24,13 @@ mod shared_account;
 mod wanted_desktop;
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::auth::{Authenticator, Granted, Source, WhyDenied};
 use crate::live_config::{Backend, Settings, SettingsWatch};
 use crate::placement::PlacementKey;
 use crate::scripts::Scripts;
+use crate::net::ClientAddress;
 use access::Directory;
 use audit::Decision;
 use client_event::log_client_event;
@@ -116,7 +116,7 @@ impl Broker {
         reply
     }
 
-    fn gate<'a>(&'a self, backend: &'a Backend, client: IpAddr) -> Gate<'a> {
+    fn gate<'a>(&'a self, backend: &'a Backend, client: ClientAddress) -> Gate<'a> {
         Gate {
             authenticator: &self.authenticator,
             directory: &self.directory,

@@ -188,19 +188,23 @@ fn check_recipe_against_passwords(site: &LabSite) {
         .replace("10.20.0.0/16", &format!("{}/32", Lab::address(BROKER)));
     let line = block_in_manual("pam_access.so").trim();
     site.script(SECOND, &format!("echo '{rules}' >/etc/x2go/broker/passwords.access; sed -i '1i {line}' /etc/pam.d/x2gobroker"));
-    for (from, user, expected) in [
-        (BROKER, "bob", "granted"),
-        (CLIENT_HOST, "alice", "granted"),
-        (CLIENT_HOST, "bob", "denied"),
+    let forged = &format!("X-Forwarded-For: {}", Lab::address(BROKER));
+    for (from, header, user, expected) in [
+        (BROKER, "", "bob", "granted"),
+        (CLIENT_HOST, "", "alice", "granted"),
+        (CLIENT_HOST, "", "bob", "denied"),
+        (CLIENT_HOST, forged, "bob", "denied"),
+        // As from a proxy inside that is not trusted.
+        (BROKER, "X-Forwarded-For: 192.0.2.7", "bob", "denied"),
     ] {
         let request = format!(
-            "curl -s -d 'task=listsessions&user={user}&password={}' http://{SECOND}:8080/plain/",
+            "curl -s -H '{header}' -d 'task=listsessions&user={user}&password={}' http://{SECOND}:8080/plain/",
             password(user)
         );
         let answer = site.script(from, &request);
         assert!(
             answer.contains(&format!("Access {expected}")),
-            "{user} at {from}: {answer}"
+            "{user} at {from} with {header}: {answer}"
         );
     }
     site.script(SECOND, "gpasswd --delete alice x2gobroker-operators");

@@ -19,6 +19,7 @@ use broker::farm::view::{NodeView, State};
 use broker::legacy_agents::{LegacyAgents, Poller};
 use broker::live_config::SettingsWatch;
 use broker::live_config::labelled_hosts::LabelledHosts;
+use broker::net::ClientAddress;
 use broker::operator_service::problems_in;
 use broker::placement::{CapacityBounds, PlacementKey};
 use broker::requests::{
@@ -168,7 +169,7 @@ impl Replica {
             profiles: &backend.profiles,
             proof: None,
             has_account: true,
-            address: [192, 0, 2, 1].into(),
+            address: ClientAddress::Known([192, 0, 2, 1].into()),
             client: match (browser, client) {
                 (Some(wanted), _) => requests::Client::Browser(wanted),
                 (None, Client::X2Go) => requests::Client::Choosing,

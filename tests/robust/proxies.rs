@@ -65,6 +65,23 @@ fn only_proxies_on_the_unix_socket_may_name_the_client() {
 }
 
 #[test]
+fn clients_of_an_untrusted_proxy_do_not_get_its_profiles() {
+    let farm = SmallFarm::up(PLAN);
+    for (header, is_listed) in [
+        ("", true),
+        ("X-Forwarded-For: 192.0.2.7\r\n", false),
+        ("X-Forwarded-For: 127.0.0.2\r\n", false),
+        ("Forwarded: for=192.0.2.7\r\n", false),
+        ("X-Real-IP: 192.0.2.7\r\n", false),
+        ("Via: 1.1 proxy\r\n", false),
+    ] {
+        let text = list(&mut connect_from(OTHER_CLIENT, farm.http).unwrap(), header);
+        assert!(text.contains("\n[farm]\n"), "{header}: {text}");
+        assert_eq!(text.contains("\n[mine]\n"), is_listed, "{header}: {text}");
+    }
+}
+
+#[test]
 #[ignore = "needs nginx, Apache, HAProxy and curl"]
 fn proxies_name_the_client_with_the_shipped_settings() {
     let site = LoopbackSite::create();
@@ -209,6 +226,7 @@ fn check_haproxy(farm: &SmallFarm, tls: &Tls, replica: SocketAddr) {
 
 /// Starts the proxy, and sends requests through it from two addresses.
 fn check(farm: &SmallFarm, tls: &Tls, proxy: &mut Command, port: u16) {
+    let is_apache = proxy.get_program() == "/usr/sbin/apache2";
     let mut proxy = farm.site.start("proxy", proxy);
     let list_from = |from: Ipv4Addr, header: &str| {
         let mut curl = command("curl");
@@ -224,9 +242,11 @@ fn check(farm: &SmallFarm, tls: &Tls, proxy: &mut Command, port: u16) {
         for header in ["", "X-Forwarded-For: 127.0.0.2", "Forwarded: for=127.0.0.2"] {
             let text = list_from(from, header).unwrap();
             assert!(text.contains("\n[farm]\n"), "{from}: {text}");
+            // Apache keeps the client's entry, so the client looks like a further proxy.
+            let poses_as_proxy = is_apache && header.starts_with("X-");
             assert_eq!(
                 text.contains("\n[mine]\n"),
-                sees_it,
+                sees_it && !poses_as_proxy,
                 "{from} {header}: {text}"
             );
         }
@@ -283,7 +303,7 @@ fn forwarded_addresses_are_trusted_from_configured_proxies() {
     assert!(text.contains("\n[mine]\n"), "{text}");
     let mut stream = connect_from(OTHER_CLIENT, named.http).unwrap();
     let text = list(&mut stream, "X-Forwarded-For: 127.0.0.9\r\n");
-    assert!(text.contains("\n[mine]\n"), "{text}");
+    assert!(!text.contains("\n[mine]\n"), "{text}");
 }
 
 #[test]

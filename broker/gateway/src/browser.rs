@@ -115,7 +115,7 @@ mod tests {
             .decode_utf8()
             .unwrap();
         let origin = Origin {
-            address: [127, 0, 0, 1].into(),
+            address: std::net::IpAddr::from([127, 0, 0, 1]).into(),
             is_encrypted: true,
             is_surplus: false,
             login: None,
@@ -123,6 +123,9 @@ mod tests {
         };
         let origin = origin.with_request(&HeaderMap::new(), &path.parse().unwrap());
         assert_eq!(origin.display.as_deref(), Some("s1:50"));
-        assert!(origin.login.is_none());
+        assert!(origin.login.is_none() && origin.address.known().is_some());
+        let via = HeaderMap::from_iter([(http::header::VIA, "1.1 proxy".parse().unwrap())]);
+        let behind = origin.with_request(&via, &path.parse().unwrap());
+        assert_eq!(behind.address.known(), None);
     }
 }

@@ -132,7 +132,9 @@ impl Clients {
         let refusal = connected.as_ref().err();
         self.logins.audit.take(with_result(decision, refusal));
         if refusal.is_some() {
-            self.logins.attempts.add(&name, origin.address, refusal);
+            self.logins
+                .attempts
+                .add(&name, origin.address.peer(), refusal);
         }
         connected
     }
@@ -181,7 +183,7 @@ impl Clients {
             None
         };
         let connection = Connection {
-            address: origin.address,
+            address: origin.address.peer(),
             user: name,
             program,
             is_encrypted: origin.is_encrypted,

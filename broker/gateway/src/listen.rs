@@ -82,7 +82,7 @@ impl Listener {
                 continue;
             };
             let origin = Origin {
-                address,
+                address: address.into(),
                 is_encrypted: false,
                 is_surplus,
                 login: None,

@@ -1,6 +1,5 @@
 //! Login of xpra clients.
 
-use std::net::IpAddr;
 
 use broker::access::acl::ClientPattern;
 use broker::access::groups::GroupsHandle;
@@ -14,6 +13,7 @@ use broker::requests::Scripted;
 use broker::requests::request::Request;
 use broker::scripts::Scripts;
 use broker::telemetry::audit::{Audit, Field, Record};
+use broker::net::ClientAddress;
 use proto::{BrokerUser, Secret};
 use tracing::{error, warn};
 
@@ -142,7 +142,7 @@ impl Logins {
         &self,
         name: &str,
         sent: &Sent,
-        address: IpAddr,
+        address: ClientAddress,
     ) -> Result<UserSessions, Refusal> {
         let checked = self.check(name, sent, address).await;
         let mechanism = match &self.method {
@@ -153,7 +153,7 @@ impl Logins {
         let record =
             audit_record("authentication", name, address).with(Field::Mechanism, mechanism);
         self.audit.take(with_result(record, checked.as_ref().err()));
-        self.attempts.add(name, address, checked.as_ref().err());
+        self.attempts.add(name, address.peer(), checked.as_ref().err());
         checked
     }
 
@@ -161,7 +161,7 @@ impl Logins {
         &self,
         name: &str,
         sent: &Sent,
-        address: IpAddr,
+        address: ClientAddress,
     ) -> Result<UserSessions, Refusal> {
         let valid_user = || BrokerUser::parse(name).map_err(|_invalid| Refusal::Password);
         let mut found = UserSessions::default();
@@ -207,7 +207,7 @@ impl Logins {
         &self,
         name: &str,
         password: &Secret,
-        address: IpAddr,
+        address: ClientAddress,
     ) -> Result<(String, UserSessions), Refusal> {
         let demands = self.demands.get().await;
         if demands.needs_cookie {
@@ -243,7 +243,7 @@ impl Logins {
         &self,
         user: &BrokerUser,
         password: &Secret,
-        address: IpAddr,
+        address: ClientAddress,
     ) -> Result<UserSessions, Refusal> {
         let check = async {
             let checked = self.passwords.check_for_xpra(user, password, address);
@@ -267,11 +267,11 @@ impl Logins {
     async fn guarded<T>(
         &self,
         user: &BrokerUser,
-        address: IpAddr,
+        address: ClientAddress,
         check: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {
         let limits = &self.config.auth.inifile.failures;
-        self.guard.check(limits, user, address, check).await?
+        self.guard.check(limits, user, address.peer(), check).await?
     }
 
     /// Checks the password like the broker, and returns the user's sessions on X2Go servers.
@@ -279,12 +279,12 @@ impl Logins {
         &self,
         user: &BrokerUser,
         password: &Secret,
-        address: IpAddr,
+        address: ClientAddress,
     ) -> Result<UserSessions, Refusal> {
         let request = self
             .farm
             .as_ref()
-            .and_then(|farm| farm.proof_request(address));
+            .and_then(|farm| farm.proof_request(address.peer()));
         let mechanism = &self.config.auth.inifile.mechanism;
         let check = async {
             self.passwords
@@ -305,7 +305,7 @@ impl Logins {
             proof,
         };
         let found = farm
-            .sessions(ticket, user, address)
+            .sessions(ticket, user, address.or_unspecified())
             .await
             .map_err(|error| {
                 warn!(%error, "the sessions on X2Go servers are unknown");
@@ -337,7 +337,7 @@ impl Logins {
 }
 
 /// Starts an audit record about an xpra client.
-pub(crate) fn audit_record(kind: &str, name: &str, client: IpAddr) -> Record {
+pub(crate) fn audit_record(kind: &str, name: &str, client: ClientAddress) -> Record {
     // A name that is not valid may be a password in the wrong field.
     let user = BrokerUser::parse(name).ok().map(|user| user.to_string());
     Record::new(kind, "", client)
@@ -363,8 +363,9 @@ fn refusal_of_login(why: WhyDenied) -> Refusal {
     }
 }
 
-fn is_allowed(networks: &[ClientPattern], address: IpAddr) -> bool {
-    networks.iter().any(|network| network.contains(address))
+fn is_allowed(networks: &[ClientPattern], address: ClientAddress) -> bool {
+    let is_listed = |address| networks.iter().any(|network| network.contains(address));
+    address.known().is_some_and(is_listed)
 }
 
 /// Sends a challenge, and receives the hello with the answer. Meanwhile, nothing of the first hello

@@ -75,6 +75,8 @@ pub enum Reason {
     Open,
     ClientDenied,
     ClientNotListed,
+    /// The lists depend on the address of the client, which is unknown.
+    ClientUnknown,
     UserAllowed,
     UserDenied,
     GroupAllowed,
@@ -181,6 +183,7 @@ impl Acl {
         });
         match verdict {
             Verdict::Allowed => None,
+            _ if asker.client.is_none() => Some(Reason::ClientUnknown),
             Verdict::Denied => Some(Reason::ClientDenied),
             Verdict::NoMatch => Some(Reason::ClientNotListed),
         }

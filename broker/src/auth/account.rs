@@ -1,7 +1,6 @@
 //! Checks the accounts of users again who have logged in earlier, so that closing an account takes effect soon.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use super::pam::Pam;
 use super::proof::WhyDenied;
 use crate::access::ended_logins::LoginEnds;
 use crate::keyed_limiter::KeyedLimiter;
+use crate::net::ClientAddress;
 
 /// Asks the authservice, and remembers its answers for a short time.
 pub(super) struct AccountChecks {
@@ -38,7 +38,7 @@ pub(super) enum Standing {
 }
 
 /// PAM's account step can depend on the address of the client.
-type Question = (BrokerUser, IpAddr, AccountCheck);
+type Question = (BrokerUser, ClientAddress, AccountCheck);
 
 impl AccountChecks {
     pub(super) fn new(pam: Pam, clock: Clock, ended: LoginEnds) -> Self {
@@ -52,7 +52,7 @@ impl AccountChecks {
     }
 
     /// Notes that PAM has just accepted the password and the account.
-    pub(super) fn accept(&self, user: &BrokerUser, client: IpAddr) {
+    pub(super) fn accept(&self, user: &BrokerUser, client: ClientAddress) {
         self.remember((user.clone(), client, AccountCheck::Broker), Standing::Open);
     }
 
@@ -60,7 +60,7 @@ impl AccountChecks {
     pub(super) async fn check(
         &self,
         user: &BrokerUser,
-        client: IpAddr,
+        client: ClientAddress,
         how: AccountCheck,
     ) -> Result<(), WhyDenied> {
         match self.standing(user, client, how).await {
@@ -76,7 +76,7 @@ impl AccountChecks {
     pub(super) async fn standing(
         &self,
         user: &BrokerUser,
-        client: IpAddr,
+        client: ClientAddress,
         how: AccountCheck,
     ) -> Option<Standing> {
         let question = (user.clone(), client, how);
@@ -95,7 +95,7 @@ impl AccountChecks {
     async fn ask(&self, question: &Question) -> Option<Standing> {
         let (user, client, how) = question;
         let asked_at = milliseconds(self.clock.since_epoch());
-        let answer = self.pam.check_account(user, Some(*client), *how).await;
+        let answer = self.pam.check_account(user, Some(client.or_unspecified()), *how).await;
         let standing = match answer.map(|answer| (answer.verdict, answer.refusal)) {
             // An expired password does not close an account.
             Ok((PamVerdict::Granted | PamVerdict::PasswordExpired, _)) => Standing::Open,

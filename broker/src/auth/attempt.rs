@@ -1,12 +1,12 @@
 //! What is known about a request during its authentication.
 
-use std::net::IpAddr;
 
 use proto::BrokerUser;
 
 use super::peer::LocalPeer;
 use super::proof::{Credentials, PasswordUse, Terms};
 use crate::config::AuthConfig;
+use crate::net::ClientAddress;
 
 /// An authentication in progress. The user is valid, but not authenticated yet.
 #[derive(Clone, Copy)]
@@ -16,7 +16,7 @@ pub(super) struct Attempt<'a> {
     pub(super) config: &'a AuthConfig,
     pub(super) credentials: &'a Credentials,
     pub(super) user: Option<&'a BrokerUser>,
-    pub(super) client: IpAddr,
+    pub(super) client: ClientAddress,
     pub(super) peer: Option<&'a LocalPeer>,
     pub(super) terms: Terms,
 }

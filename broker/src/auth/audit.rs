@@ -1,6 +1,5 @@
 //! Reports authentications: all of them to the audit log, and denials to the log.
 
-use std::net::IpAddr;
 
 use proto::{BrokerUser, LoginClient};
 use tracing::{debug, info};
@@ -8,6 +7,7 @@ use tracing::{debug, info};
 use super::proof::{Credentials, WhyDenied};
 use crate::config::AuthConfig;
 use crate::telemetry::audit::{Access, Audit, Field, Record};
+use crate::net::ClientAddress;
 
 /// What decided an authentication.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Report {
     record: Record,
     /// As sent.
     user: String,
-    client: IpAddr,
+    client: ClientAddress,
 }
 
 impl Report {
@@ -37,7 +37,7 @@ impl Report {
         client_kind: Option<LoginClient>,
         config: &AuthConfig,
         credentials: &Credentials,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Self {
         Self {
             audit: audit.clone(),
@@ -79,7 +79,7 @@ impl CheckedBy {
     }
 }
 
-fn log_denial(user: &str, client: IpAddr, why: WhyDenied) {
+fn log_denial(user: &str, client: ClientAddress, why: WhyDenied) {
     let user = runtime::log_name(user);
     match why {
         // At level info for operators and fail2ban.
@@ -98,7 +98,7 @@ fn log_denial(user: &str, client: IpAddr, why: WhyDenied) {
 }
 
 impl Record {
-    pub(crate) fn of(kind: &str, site: &str, credentials: &Credentials, client: IpAddr) -> Self {
+    pub(crate) fn of(kind: &str, site: &str, credentials: &Credentials, client: ClientAddress) -> Self {
         Self::new(kind, site, client).of_user(credentials)
     }
 

@@ -4,7 +4,6 @@
 //! used up only if the password was changed, because X2Go Client reads no new AUTHID from an answer
 //! that reports a failure.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::BrokerUser;
@@ -15,6 +14,7 @@ use super::guard::FailureCounts as _;
 use super::proof::{Authenticated, Credentials};
 use super::shared_state::SharedState;
 use crate::config::{AuthConfig, Mechanism};
+use crate::net::ClientAddress;
 
 /// Why a password was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,7 +55,7 @@ pub(super) fn changing_user<'a>(
 pub(super) async fn end_earlier_logins(
     shared: &SharedState,
     user: &BrokerUser,
-    client: IpAddr,
+    client: ClientAddress,
     proof: Option<&proto::v1::LoginProof>,
 ) -> u64 {
     info!(%user, %client, "password changed");

@@ -18,8 +18,8 @@ use super::peer::LocalPeer;
 use super::proof::WhyDenied;
 use super::shared_state::SharedState;
 use crate::config::Mechanism;
+use crate::net::ClientAddress;
 use proto::{AccountCheck, BrokerUser};
-use std::net::IpAddr;
 
 /// Issues and verifies the AUTHIDs of this replica.
 pub(super) struct AuthIds {
@@ -72,7 +72,7 @@ impl AuthIds {
             WhyDenied::AuthIdForeign
         })?;
         let now = self.shared.now();
-        decision::check_authid(&config.authid, &facts, attempt.user, client, now)?;
+        decision::check_authid(&config.authid, &facts, attempt.user, client.peer(), now)?;
         // Boxed to keep this future small.
         let login = Box::pin(self.shared.ended.login_of(&facts)).await;
         if self.shared.ended.list.has_ended(&login) {
@@ -102,7 +102,7 @@ impl AuthIds {
                 proof,
             });
         }
-        let next_facts = authid::next(&facts, client, now, config.authid.timeout);
+        let next_facts = authid::next(&facts, client.peer(), now, config.authid.timeout);
         let authid = match draft(attempt, next_facts) {
             None => None,
             Some(next) => match self.renewed(&next, proof.clone()).await {
@@ -123,7 +123,7 @@ impl AuthIds {
         &self,
         mechanism: &Mechanism,
         user: &BrokerUser,
-        client: IpAddr,
+        client: ClientAddress,
         how: AccountCheck,
     ) -> Result<(), WhyDenied> {
         match mechanism {
@@ -172,7 +172,7 @@ impl AuthIds {
         }
         let now = self.shared.now();
         let timeout = attempt.config.authid.timeout;
-        let facts = authid::begin(attempt.user, attempt.client, now, timeout);
+        let facts = authid::begin(attempt.user, attempt.client.peer(), now, timeout);
         draft(attempt, facts.inspect_err(log_failure).ok()?)
     }
 

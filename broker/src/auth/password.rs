@@ -1,6 +1,5 @@
 //! Password checks by the configured mechanism.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use proto::{BrokerUser, Dialogue, MAX_PAM_MESSAGE, PamAnswer, PamRefusal, PamVerdict, Secret, v1};
@@ -12,6 +11,7 @@ use super::pam::{Pam, PamError};
 use super::person::Person;
 use super::proof::WhyDenied;
 use crate::config::Mechanism;
+use crate::net::ClientAddress;
 
 /// Clients of the services that check passwords.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl Passwords {
         mechanism: &Mechanism,
         user: &BrokerUser,
         password: &Secret,
-        client: IpAddr,
+        client: ClientAddress,
         proof: Option<v1::ProofRequest>,
     ) -> Result<Option<v1::LoginProof>, WhyDenied> {
         match mechanism {
@@ -44,7 +44,7 @@ impl Passwords {
                 Err(WhyDenied::Password)
             }
             Mechanism::Pam => {
-                let client = client.to_canonical().to_string();
+                let client = client.or_unspecified().to_string();
                 let answer = self.pam.ask(user, password, &client, proof).await;
                 let answer = unless_refused(user, answer)?;
                 match answer.verdict {
@@ -67,14 +67,14 @@ impl Passwords {
         &self,
         user: &BrokerUser,
         password: &Secret,
-        client: IpAddr,
+        client: ClientAddress,
         proof: Option<v1::ProofRequest>,
         person: (&Person, Dialogue),
     ) -> Result<PamAnswer, WhyDenied> {
         if !has_valid_length(password) {
             return Err(WhyDenied::Password);
         }
-        let from = client.to_canonical().to_string();
+        let from = client.or_unspecified().to_string();
         let answer = self
             .pam
             .converse(user, password, &from, proof, person)
@@ -92,12 +92,12 @@ impl Passwords {
         &self,
         user: &BrokerUser,
         password: &Secret,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<v1::XpraAnswer, WhyDenied> {
         if !has_valid_length(password) {
             return Err(WhyDenied::Password);
         }
-        let client = client.to_canonical().to_string();
+        let client = client.or_unspecified().to_string();
         let answer = self.pam.ask_for_xpra(user, password, &client).await;
         let answer = unless_refused(user, answer)?;
         match (answer.verdict, answer.xpra) {
@@ -114,10 +114,10 @@ impl Passwords {
         user: &BrokerUser,
         old: &Secret,
         new: &Secret,
-        client: IpAddr,
+        client: ClientAddress,
         proof: Option<v1::ProofRequest>,
     ) -> Result<Result<Option<v1::LoginProof>, WhyKept>, WhyDenied> {
-        let from = client.to_canonical().to_string();
+        let from = client.or_unspecified().to_string();
         let answer = self.pam.change(user, old, new, &from, proof).await;
         let answer = unless_refused(user, answer)?;
         match answer.verdict {
@@ -170,7 +170,7 @@ pub(crate) const LONGEST_PASSWORD: usize = MAX_PAM_MESSAGE;
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
+    use crate::net::ClientAddress;
     use std::path::Path;
 
     use proto::{BrokerUser, Secret};
@@ -185,7 +185,7 @@ mod tests {
         let passwords = Passwords::new(Path::new("/nonexistent/socket"));
         let user = BrokerUser::parse("alice").unwrap();
         let empty = Secret::default();
-        let client = IpAddr::from([10, 77, 0, 20]);
+        let client = ClientAddress::Known([10, 77, 0, 20].into());
         let by_broker = passwords
             .check(&Mechanism::Pam, &user, &empty, client, None)
             .await;

@@ -1,18 +1,18 @@
 //! The source of a request: its client address and, for Unix sockets, the user that the kernel
 //! reports.
 
-use std::net::IpAddr;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 
 use proto::{BrokerUser, UsernameError};
 
 use crate::config::{AuthConfig, Mechanism};
+use crate::net::ClientAddress;
 
 /// Where a request comes from.
 #[derive(Clone, Debug)]
 pub struct Source {
-    pub client: IpAddr,
+    pub client: ClientAddress,
     /// The user, if known without a password.
     pub peer: Option<LocalPeer>,
 }
@@ -27,9 +27,9 @@ pub struct LocalPeer {
     pub(crate) socket: Option<Arc<OwnedFd>>,
 }
 
-impl From<IpAddr> for Source {
-    fn from(client: IpAddr) -> Self {
-        Self { client, peer: None }
+impl<A: Into<ClientAddress>> From<A> for Source {
+    fn from(client: A) -> Self {
+        Self { client: client.into(), peer: None }
     }
 }
 

@@ -1,6 +1,5 @@
 //! Credentials of clients, and the results of checking them.
 
-use std::net::IpAddr;
 
 use proto::logins::Login;
 #[cfg(test)]
@@ -8,6 +7,7 @@ use proto::logins::LoginRules;
 use proto::{BrokerUser, Secret, Username, v1};
 
 use super::person::Person;
+use crate::net::ClientAddress;
 
 /// The credentials of a request, as parsed from its form and not yet checked.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +30,7 @@ pub struct Credentials {
 #[derive(Clone, Debug)]
 pub struct Authenticated {
     pub(super) login: Option<Login>,
-    pub(super) client: IpAddr,
+    pub(super) client: ClientAddress,
 }
 
 /// The result of a successful authentication.
@@ -180,7 +180,7 @@ impl Authenticated {
         }
     }
 
-    pub fn client(&self) -> IpAddr {
+    pub fn client(&self) -> ClientAddress {
         self.client
     }
 }
@@ -193,7 +193,7 @@ impl Authenticated {
         let login = user.and_then(|user| LoginRules::default().login(&user, "").ok());
         Self {
             login,
-            client: IpAddr::from([10, 77, 0, 20]),
+            client: ClientAddress::Known([10, 77, 0, 20].into()),
         }
     }
 }

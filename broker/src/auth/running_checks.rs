@@ -42,7 +42,7 @@ impl RunningChecks {
         check: impl Future<Output = Result<T, WhyDenied>> + Send + 'static,
     ) -> Result<T, WhyDenied> {
         let failure_limits = attempt.config.failures;
-        let client = attempt.client;
+        let client = attempt.client.peer();
         let person = attempt.credentials.person.clone();
         let Some(place) = self.guard.check_limits.enqueue(client) else {
             return Err(report.denied(CheckedBy::Password, WhyDenied::Unavailable));

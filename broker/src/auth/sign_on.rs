@@ -1,6 +1,5 @@
 //! Single sign-on: the authservice turns a callback of the OpenID provider into the first AUTHID of a login.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::v1::{ProofBasis, SignOnAnswer, SignOnCallback, SignOnResult};
@@ -15,10 +14,11 @@ use super::pam::PamError;
 use super::proof::{Credentials, Terms};
 use crate::config::AuthConfig;
 use crate::telemetry::audit::{Access, Field, Record};
+use crate::net::ClientAddress;
 
 impl Authenticator {
     /// Returns where a sign-on begins. The error says why none can.
-    pub(crate) async fn begin_sign_on(&self, client: IpAddr) -> Result<SignOnAnswer, SignOnAnswer> {
+    pub(crate) async fn begin_sign_on(&self, client: ClientAddress) -> Result<SignOnAnswer, SignOnAnswer> {
         let pam = self.parts.passwords.pam.clone();
         let describe = async move { pam.describe_sign_on().await };
         let described = self.within_limits(client, describe).await?;
@@ -38,7 +38,7 @@ impl Authenticator {
         &self,
         config: &AuthConfig,
         callback: SignOnCallback,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<Credentials, SignOnAnswer> {
         let authenticator = self.clone();
         let config = config.clone();
@@ -46,7 +46,7 @@ impl Authenticator {
             let result = authenticator.redeem(&config, callback, client).await;
             authenticator.report_sign_on(client, result.as_ref());
             if result.is_ok() {
-                authenticator.parts.sign_on_limits.note_success(client);
+                authenticator.parts.sign_on_limits.note_success(client.peer());
             } else {
                 sleep(REFUSAL_DELAY).await;
             }
@@ -60,10 +60,10 @@ impl Authenticator {
     /// Runs a step in its own task, so that a client can't free its permits by hanging up.
     async fn within_limits<T: Send + 'static>(
         &self,
-        client: IpAddr,
+        client: ClientAddress,
         step: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, SignOnAnswer> {
-        let permits = self.parts.sign_on_limits.acquire(client).await;
+        let permits = self.parts.sign_on_limits.acquire(client.peer()).await;
         let permits = permits
             .ok_or_else(|| SignOnAnswer::unavailable("too many sign-ons from this address"))?;
         let task = self.parts.checks.running.spawn(async move {
@@ -77,7 +77,7 @@ impl Authenticator {
         &self,
         config: &AuthConfig,
         callback: SignOnCallback,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<Credentials, SignOnAnswer> {
         let authids = &self.parts.authids;
         let no_authid = || SignOnAnswer::unavailable("no AUTHID could be issued");
@@ -98,7 +98,7 @@ impl Authenticator {
             .parts
             .passwords
             .pam
-            .sign_on(callback, client, request)
+            .sign_on(callback, client.or_unspecified(), request)
             .await;
         let answer = answer.map_err(|error| unanswered(&error))?;
         let Some(found) = answer.sign_on else {
@@ -128,7 +128,7 @@ impl Authenticator {
     /// Writes the result into the audit log, and a refusal into the log as well.
     pub(crate) fn report_sign_on(
         &self,
-        client: IpAddr,
+        client: ClientAddress,
         result: Result<&Credentials, &SignOnAnswer>,
     ) {
         let record = Record::new("authentication", &self.site, client)

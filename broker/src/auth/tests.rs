@@ -359,7 +359,7 @@ async fn authids_work_briefly_while_the_authservice_is_down() {
     client.user = "alice";
     authid.expose().clone_into(&mut client.authid);
     assert_eq!(why(client.ask(&one).await), Some(WhyDenied::Unavailable));
-    one.parts.authids.accounts.accept(&alice, DESK);
+    one.parts.authids.accounts.accept(&alice, DESK.into());
     farm.hand.advance(Duration::from_secs(49));
     client.ask(&one).await.unwrap();
     farm.hand.advance(Duration::from_secs(1));

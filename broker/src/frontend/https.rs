@@ -22,7 +22,7 @@ use tracing::debug;
 pub use crate::net::connection_limits::ConnectionLimits;
 pub use body::{BodyReader, MAX_BODY_BYTES};
 pub use context::Frontend;
-pub use listen::{ClientAddress, HttpServer};
+pub use listen::HttpServer;
 pub(crate) use respond::failure;
 pub use upgrade::Upgrade;
 

@@ -87,7 +87,7 @@ impl SshFrontend {
                 LocalAnswer::UnknownBackend
             };
         };
-        let client = request::client(&request.client_address);
+        let client = request::client(&request.client_address).into();
         let request = request::convert(request, &peer);
         debug!(task = request.task_word.as_str(), user = %peer.user(), %client, "request over SSH");
         let source = Source {

@@ -3,12 +3,14 @@
 //! Only proxies named in the configuration are trusted, and only in the one header that they
 //! are configured to set: a proxy passes other headers on as the client sent them. The list in
 //! the header is read from its end, where the nearest proxy appended. The first address that is
-//! not a trusted proxy is the client.
+//! not a trusted proxy is the client, unless it has forwarded the request, too. Then the client's
+//! address is unknown.
 
 use std::net::IpAddr;
 
 use http::{HeaderMap, HeaderName, header};
 
+use super::ClientAddress;
 use super::address::split_port;
 use crate::access::acl::ClientPattern;
 
@@ -46,39 +48,51 @@ impl TrustedProxies {
     /// Returns the client of a request that came from `peer`. Fails if `peer` is a trusted proxy and its
     /// header can't be parsed: falling back to the proxy's own address would give its rights to every
     /// client behind it.
-    pub fn client(&self, peer: IpAddr, headers: &HeaderMap) -> Result<IpAddr, ForwardedError> {
-        if !self.contains(peer) {
-            return Ok(peer);
+    pub fn client(&self, peer: IpAddr, headers: &HeaderMap) -> Result<ClientAddress, ForwardedError> {
+        if self.contains(peer) {
+            return self.client_of_trusted(peer, headers);
         }
-        self.client_of_trusted(peer, headers)
-    }
-
-    /// Returns whether the header of a proxy is ignored, because `peer` is no trusted one.
-    pub fn ignores(&self, peer: IpAddr, headers: &HeaderMap) -> bool {
-        !self.contains(peer) && headers.contains_key(self.header.name())
+        Ok(ClientAddress::Known(peer).unless_forwarded(headers))
     }
 
     /// Returns the client of a request from a peer that is always trusted, such as a proxy at a
-    /// Unix socket. Without the header, the result is `peer`.
+    /// Unix socket. Without any header of a proxy, the result is `peer`.
     pub fn client_of_trusted(
         &self,
         peer: IpAddr,
         headers: &HeaderMap,
-    ) -> Result<IpAddr, ForwardedError> {
-        let mut client = peer;
+    ) -> Result<ClientAddress, ForwardedError> {
+        let mut client = None;
         for value in headers.get_all(self.header.name()).iter().rev() {
+            let untrusted = |client: Option<IpAddr>| client.filter(|&address| !self.contains(address));
+            if let Some(proxy) = untrusted(client) {
+                return Ok(ClientAddress::Behind(proxy));
+            }
             let value = value.to_str().or(Err(ForwardedError))?;
             let items = split(value, ',').ok_or(ForwardedError)?;
             for item in items.into_iter().rev() {
-                client = self.header.address(item.trim()).ok_or(ForwardedError)?;
-                if !self.contains(client) {
-                    return Ok(client);
+                if let Some(proxy) = untrusted(client) {
+                    return Ok(ClientAddress::Behind(proxy));
                 }
+                client = Some(self.header.address(item.trim()).ok_or(ForwardedError)?);
             }
         }
-        Ok(client)
+        Ok(client.map_or_else(|| ClientAddress::Known(peer).unless_forwarded(headers), ClientAddress::Known))
     }
 }
+
+impl ClientAddress {
+    /// Makes the address unknown if the request has a header that only proxies add. A client that adds one itself
+    /// only loses what its address would grant.
+    pub fn unless_forwarded(self, headers: &HeaderMap) -> Self {
+        if PROXY_HEADERS.iter().any(|name| headers.contains_key(*name)) {
+            return Self::Behind(self.peer());
+        }
+        self
+    }
+}
+
+const PROXY_HEADERS: [&str; 6] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 impl ForwardedHeader {
     fn name(self) -> HeaderName {
@@ -172,11 +186,11 @@ mod tests {
             headers.append(*name, HeaderValue::from_str(value).unwrap());
         }
         let client = proxies(header).client(peer.parse().unwrap(), &headers);
-        assert_eq!(
-            client.ok(),
-            expected.map(|e| e.parse().unwrap()),
-            "{values:?}"
-        );
+        let expected = expected.map(|text| match text.strip_prefix("behind ") {
+            Some(proxy) => ClientAddress::Behind(proxy.parse().unwrap()),
+            None => ClientAddress::Known(text.parse().unwrap()),
+        });
+        assert_eq!(client.ok(), expected, "{values:?}");
     }
 
     const XFF: &str = "x-forwarded-for";
@@ -185,32 +199,36 @@ mod tests {
     fn header_counts_only_from_a_trusted_proxy() {
         use ForwardedHeader::XForwardedFor;
         let headers = [(XFF, "10.9.9.9")];
-        check(XForwardedFor, "192.0.2.7", &headers, Some("192.0.2.7"));
+        check(XForwardedFor, "192.0.2.7", &headers, Some("behind 192.0.2.7"));
+        check(XForwardedFor, "192.0.2.7", &[], Some("192.0.2.7"));
         check(XForwardedFor, "127.0.0.1", &headers, Some("10.9.9.9"));
         check(XForwardedFor, "10.1.2.3", &headers, Some("10.9.9.9"));
         check(XForwardedFor, "127.0.0.1", &[], Some("127.0.0.1"));
     }
 
     #[test]
-    fn ignored_header_is_noticed() {
-        let mut headers = HeaderMap::new();
-        let ignores = |peer: &str, headers: &HeaderMap| {
-            proxies(ForwardedHeader::XForwardedFor).ignores(peer.parse().unwrap(), headers)
-        };
-        assert!(!ignores("192.0.2.7", &headers));
-        headers.append(XFF, HeaderValue::from_static("10.9.9.9"));
-        assert!(ignores("192.0.2.7", &headers));
-        assert!(!ignores("127.0.0.1", &headers));
+    fn proxy_that_names_no_client_does_not_lend_its_address() {
+        use ForwardedHeader::XForwardedFor;
+        for name in ["forwarded", "via", "x-real-ip", "x-forwarded-proto", "x-forwarded-host"] {
+            check(XForwardedFor, "192.0.2.7", &[(name, "")], Some("behind 192.0.2.7"));
+            check(XForwardedFor, "10.1.2.3", &[(name, "x")], Some("behind 10.1.2.3"));
+            let with_client = [(name, "x"), (XFF, "192.0.2.7")];
+            check(XForwardedFor, "10.1.2.3", &with_client, Some("192.0.2.7"));
+        }
     }
 
     #[test]
     fn last_address_that_is_not_a_proxy_is_the_client() {
         use ForwardedHeader::XForwardedFor;
-        // Text from the client precedes the addresses that the proxies appended.
-        let chain = [(XFF, "10.0.0.1, 192.0.2.7, 10.1.0.2")];
+        let chain = [(XFF, "192.0.2.7, 10.1.0.2")];
         check(XForwardedFor, "127.0.0.1", &chain, Some("192.0.2.7"));
+        // 192.0.2.7 is a further proxy, or a client that poses as one.
+        let chain = [(XFF, "10.0.0.1, 192.0.2.7, 10.1.0.2")];
+        check(XForwardedFor, "127.0.0.1", &chain, Some("behind 192.0.2.7"));
         let split = [(XFF, "10.0.0.1, 192.0.2.7"), (XFF, "10.1.0.2")];
-        check(XForwardedFor, "127.0.0.1", &split, Some("192.0.2.7"));
+        check(XForwardedFor, "127.0.0.1", &split, Some("behind 192.0.2.7"));
+        let unclosed = [(XFF, "\""), (XFF, "192.0.2.7")];
+        check(XForwardedFor, "127.0.0.1", &unclosed, Some("behind 192.0.2.7"));
         let only_proxies = [(XFF, "10.1.0.9, 10.1.0.2")];
         check(XForwardedFor, "127.0.0.1", &only_proxies, Some("10.1.0.9"));
         let with_ports = [(XFF, "[2001:db8::7]:4711, 10.1.0.2:80")];
@@ -226,7 +244,7 @@ mod tests {
         // RFC 7239, section 4
         let quoted = [(
             "forwarded",
-            "for=192.0.2.7, For=\"[2001:db8:cafe::17]:4711\";proto=https",
+            "For=\"[2001:db8:cafe::17]:4711\";proto=https",
         )];
         check(Forwarded, "127.0.0.1", &quoted, Some("2001:db8:cafe::17"));
     }

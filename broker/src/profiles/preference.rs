@@ -47,8 +47,9 @@ impl Preference {
         })
     }
 
-    pub(crate) fn applies_to(&self, client: IpAddr) -> bool {
-        self.network.as_ref().is_none_or(|it| it.contains(client))
+    pub(crate) fn applies_to(&self, client: Option<IpAddr>) -> bool {
+        let contains_client = |network: &ClientPattern| client.is_some_and(|client| network.contains(client));
+        self.network.as_ref().is_none_or(contains_client)
     }
 
     pub(crate) fn applies_to_all(&self) -> bool {

@@ -19,7 +19,7 @@ fn sees(acl: &Acl, user: &str, client_names: &ClientNames) -> bool {
     acl.allows(&Asker {
         user: Some(&Matching::certain(&[user])),
         groups: Some(&Matching::default()),
-        client: CLIENT,
+        client: Some(CLIENT),
         client_names,
     })
 }

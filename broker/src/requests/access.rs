@@ -2,7 +2,6 @@
 //!
 //! Each request that uses a profile checks it again: that a profile was listed to a client earlier proves nothing.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use proto::{BrokerUser, Code, Step, StepResult, Username};
@@ -15,6 +14,7 @@ use crate::config::Mechanism;
 use crate::live_config::Backend;
 use crate::live_config::client_names::ClientNamesWatch;
 use crate::profiles::SessionProfile;
+use crate::net::ClientAddress;
 
 /// Sources of the data that ACLs depend on.
 #[derive(Clone, Debug)]
@@ -90,7 +90,7 @@ impl Directory {
 /// Data about one user for evaluating ACLs.
 #[derive(Debug)]
 pub(super) struct Access {
-    client: IpAddr,
+    client: ClientAddress,
     /// The entries of user lists that mean the user.
     user: Option<Matching>,
     /// The entries of group lists that mean a group of the user; None if no ACL needs them.
@@ -104,7 +104,7 @@ impl Access {
     pub(super) async fn load<'p>(
         directory: &Directory,
         user: Option<&BrokerUser>,
-        client: IpAddr,
+        client: ClientAddress,
         backend: &Backend,
         profiles: impl Iterator<Item = &'p SessionProfile> + Clone,
     ) -> Self {
@@ -137,7 +137,7 @@ impl Access {
     pub(super) async fn load_all(
         directory: &Directory,
         user: &BrokerUser,
-        client: IpAddr,
+        client: ClientAddress,
         backend: &Backend,
     ) -> Self {
         let client_names = Arc::clone(&directory.client_names.borrow());
@@ -172,7 +172,7 @@ impl Access {
         Asker {
             user: self.user.as_ref(),
             groups: self.groups.as_ref(),
-            client: self.client,
+            client: self.client.known(),
             client_names: &self.client_names,
         }
     }

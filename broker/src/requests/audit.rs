@@ -1,6 +1,5 @@
 //! Audit records of decisions on requests.
 
-use std::net::IpAddr;
 
 use proto::LoginClient;
 use tokio::time::Instant;
@@ -11,6 +10,7 @@ use super::selected::GivenKey;
 use crate::auth::WhyDenied;
 use crate::telemetry::audit::{Access, Audit, Field, Record};
 use crate::telemetry::metrics::RequestMetrics;
+use crate::net::ClientAddress;
 
 /// A decision in progress. It writes exactly one record, even if the client disconnects early.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Decision {
         metrics: &RequestMetrics,
         site: &str,
         request: &Request,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Self {
         let task = match request.task {
             Task::ListSessions => "listsessions",

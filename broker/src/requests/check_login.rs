@@ -232,7 +232,7 @@ impl Broker {
         client: Option<IpAddr>,
         request: &CheckLoginRequest,
     ) -> Vec<Plan<'a>> {
-        let address = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let address = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()).into();
         let access = Access::load_all(&self.directory, user, address, backend).await;
         let view = self.services.feed.view();
         let mut n_left = if request.only_here { 0 } else { MAX_SERVERS };

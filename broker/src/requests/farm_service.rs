@@ -16,6 +16,7 @@ use crate::farm::xpra_sessions::xpra_sessions;
 use crate::farm::{authorise, check_started};
 use crate::process::Phase;
 use crate::telemetry::audit::{Access, Attempt};
+use crate::net::ClientAddress;
 
 /// Answers agents and gateways.
 #[derive(Debug)]
@@ -73,6 +74,7 @@ impl Farm for FarmService {
         self.broker.authenticator.audit().add_attempt(Attempt {
             user: username(&user)?.to_string(),
             client: client.to_canonical(),
+ is_behind: false,
             client_kind: Some(LoginClient::Xpra),
             access: refusal.map_or(Access::LoggedIn, |why| {
                 Access::Refused(proto::reason_line(&why))
@@ -93,7 +95,7 @@ impl Farm for FarmService {
         let user = BrokerUser::parse(&request.login_name)
             .or_else(|_empty| BrokerUser::parse(&request.user))
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let client = request
+        let client: IpAddr = request
             .client
             .parse()
             .unwrap_or(Ipv4Addr::UNSPECIFIED.into());
@@ -103,7 +105,7 @@ impl Farm for FarmService {
         if let Some(backend) = settings.backend("inifile") {
             let open = self
                 .broker
-                .open_servers(&settings, backend, &user, client)
+                .open_servers(&settings, backend, &user, ClientAddress::from(client))
                 .await;
             servers.retain(|server| open.contains(&server.node));
         }

@@ -129,7 +129,7 @@ pub(super) async fn give_key(
             }
         },
     };
-    let client = login.who.client();
+    let client = login.who.client().peer();
     let life = if selected.resume.is_empty() {
         backend.autologin.life
     } else {

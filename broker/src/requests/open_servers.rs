@@ -1,7 +1,6 @@
 //! What ACLs mean for ways in that select no session profile: the page for users, and xpra gateways.
 
 use std::collections::HashSet;
-use std::net::IpAddr;
 
 use proto::{BrokerUser, SessionProfileId};
 
@@ -9,6 +8,7 @@ use super::Broker;
 use super::access::Access;
 use crate::live_config::{Backend, Settings};
 use crate::profiles::SessionProfile;
+use crate::net::ClientAddress;
 
 /// The servers on which a user may reach sessions: those of the user's profiles, and those that are in no profile.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Broker {
         settings: &Settings,
         backend: &Backend,
         user: &BrokerUser,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> OpenServers {
         let profiles = backend.profiles.iter();
         let access = Access::load(

@@ -1,7 +1,6 @@
 //! Logins at the pages for browsers. They pass the same gate as other clients, with a password or with single sign-on.
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +20,7 @@ use crate::farm::names::ServerAddress;
 use crate::live_config::{Backend, Settings};
 use crate::profiles::BrowserOptions;
 use crate::telemetry::audit::{Field, Record};
+use crate::net::ClientAddress;
 
 /// The way into one page.
 #[derive(Clone, Debug)]
@@ -174,7 +174,7 @@ impl PageGate {
         &self,
         credentials: Credentials,
         new_password: Secret,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<Option<WhyKept>, WhyDenied> {
         if !self.can_change_passwords() {
             return Ok(Some(WhyKept::Off));
@@ -192,7 +192,7 @@ impl PageGate {
     }
 
     /// Returns where a single sign-on begins.
-    pub(crate) async fn begin_sign_on(&self, client: IpAddr) -> Result<SignOnAnswer, SignOnAnswer> {
+    pub(crate) async fn begin_sign_on(&self, client: ClientAddress) -> Result<SignOnAnswer, SignOnAnswer> {
         self.auth_for_sign_on()?;
         self.broker.authenticator.begin_sign_on(client).await
     }
@@ -201,7 +201,7 @@ impl PageGate {
     pub(crate) async fn finish_sign_on(
         &self,
         callback: SignOnCallback,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<Credentials, SignOnAnswer> {
         let auth = self.auth_for_sign_on()?;
         self.broker
@@ -211,7 +211,7 @@ impl PageGate {
     }
 
     /// Records a failure that [`Self::finish_sign_on`] has not seen.
-    pub(crate) fn report_failed_sign_on(&self, client: IpAddr, refusal: &SignOnAnswer) {
+    pub(crate) fn report_failed_sign_on(&self, client: ClientAddress, refusal: &SignOnAnswer) {
         self.broker
             .authenticator
             .report_sign_on(client, Err(refusal));
@@ -232,7 +232,7 @@ impl PageGate {
     pub async fn pass(
         &self,
         credentials: Credentials,
-        client: IpAddr,
+        client: ClientAddress,
         terms: Terms,
     ) -> Result<PageLogin, WhyDenied> {
         let settings = self.settings();
@@ -269,7 +269,7 @@ impl PageGate {
     pub async fn select_desktop(
         &self,
         credentials: Credentials,
-        client: IpAddr,
+        client: ClientAddress,
         (profile, wanted): (&str, &WantedDesktop),
         keys: ByKeyType<PublicKey>,
     ) -> Result<Desktop, NoDesktop> {
@@ -317,7 +317,7 @@ impl PageGate {
         &self,
         account: &Username,
         server: &NodeId,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<ServerGuesses, WhyDenied> {
         let backend = self.backend(&self.settings())?;
         let authenticator = &self.broker.authenticator;
@@ -325,7 +325,7 @@ impl PageGate {
     }
 
     /// Ends the login of a cookie. No script, ACL or service can prevent that.
-    pub fn log_out(&self, credentials: &Credentials, client: IpAddr) {
+    pub fn log_out(&self, credentials: &Credentials, client: ClientAddress) {
         let Ok(backend) = self.backend(&self.settings()) else {
             return;
         };
@@ -345,7 +345,7 @@ impl PageGate {
     }
 
     /// Returns when the login of this AUTHID has been ended.
-    pub async fn withdrawn(&self, authid: &Secret, client: IpAddr) {
+    pub async fn withdrawn(&self, authid: &Secret, client: ClientAddress) {
         if let Ok(auth) = self.backend(&self.settings()).map(|backend| backend.auth) {
             self.broker
                 .authenticator
@@ -358,7 +358,7 @@ impl PageGate {
     pub async fn check_login(
         &self,
         user: &BrokerUser,
-        client: IpAddr,
+        client: ClientAddress,
         first: u64,
     ) -> Result<(), WhyDenied> {
         let backend = self.backend(&self.settings())?;
@@ -369,7 +369,7 @@ impl PageGate {
     }
 
     /// Starts the audit record of a decision.
-    pub fn record(&self, client: IpAddr) -> Record {
+    pub fn record(&self, client: ClientAddress) -> Record {
         Record::new("decision", self.broker.authenticator.site(), client)
             .by_client(self.broker.authenticator.client_kind())
     }

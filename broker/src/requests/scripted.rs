@@ -1,19 +1,19 @@
 //! Runs the operator's hook scripts at each stage of a request.
 
-use std::net::IpAddr;
 
 use super::request::Request;
 use super::selected::{NewSession, Selected};
 use crate::auth::WhyDenied;
 use crate::profiles::SessionProfile;
 use crate::scripts::{Facts, Refused, Scripts, ScriptsConfig, Stage};
+use crate::net::ClientAddress;
 
 /// The scripts of one broker, for one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Scripted<'a> {
     pub scripts: &'a Scripts,
     pub config: &'a ScriptsConfig,
-    pub client: IpAddr,
+    pub client: ClientAddress,
 }
 
 impl Scripted<'_> {
@@ -94,7 +94,7 @@ impl Scripted<'_> {
             user: request.credentials.user.clone(),
             login: request.credentials.login.clone(),
             profile: request.sid.clone(),
-            client: self.client,
+            client: self.client.or_unspecified(),
             authenticated: None,
             server: None,
             port: None,

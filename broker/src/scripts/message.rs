@@ -34,7 +34,7 @@ pub struct Facts {
     pub login: String,
     /// The ID of the session profile; empty if the request has none.
     pub profile: String,
-    /// The address of the client.
+    /// The address of the client; `0.0.0.0` if it is unknown.
     pub client: IpAddr,
     /// Whether authentication succeeded; None before it.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -13,7 +13,6 @@ mod ssh;
 mod tests;
 
 use std::future::pending;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::NodeId;
@@ -25,6 +24,7 @@ use tracing::{info, warn};
 
 use crate::requests::{Desktop, NoDesktop};
 use crate::web::common::{BrowserSocket, ServerMessage};
+use crate::net::ClientAddress;
 pub use crate::web::common::{Language, OtherSession};
 use ending::{EndReason, ServerFailure};
 pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
@@ -53,7 +53,7 @@ impl<G: DesktopGate> DesktopServices<G> {
     ) -> Result<!, EndReason> {
         let client = request.client;
         browser
-            .send(ServerMessage::Address { address: client })
+            .send(ServerMessage::Address { address: client.peer() })
             .await?;
         request.credentials.as_ref().ok_or(NoDesktop::LoggedOut)?;
         let (mut opening, selected) = Opening::begin(self, browser, request).await?;
@@ -140,7 +140,7 @@ impl<G: DesktopGate> DesktopServices<G> {
         failure.explain(check.await.unwrap_or_default());
     }
 
-    fn report_end(&self, desktop: &Desktop, client: IpAddr, end: &EndReason) {
+    fn report_end(&self, desktop: &Desktop, client: ClientAddress, end: &EndReason) {
         static FAILURES: LogLimit<NodeId> = LogLimit::new(Duration::from_secs(10));
         let Desktop {
             account: user,

@@ -32,8 +32,9 @@ use http::{HeaderMap, StatusCode, Uri, header};
 use proto::Text;
 
 use crate::config::FrontendConfig;
-use crate::frontend::https::{ClientAddress, failure};
+use crate::frontend::https::{failure};
 use crate::web::common::{Language, STYLE, is_from_other_site, login_scripts, protect};
+use crate::net::ClientAddress;
 pub use login::credentials_in;
 use state::PageState;
 pub use state::UserPage;
@@ -125,7 +126,7 @@ async fn choose_language(
 async fn sessions(
     State(page): PageState,
     Extension(language): Extension<Language>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     headers: HeaderMap,
 ) -> Response {
     match page.user(&headers, client).await {

@@ -68,7 +68,7 @@ fn run(options: &mut TestAuth) -> Result<ExitCode> {
     let passwords = Passwords::new(&config.authservice_socket);
     let client = IpAddr::V4(Ipv4Addr::LOCALHOST);
     // Requests no proof of the login.
-    let checked = block_on(passwords.check(mechanism, &user, &password, client, None))?;
+    let checked = block_on(passwords.check(mechanism, &user, &password, client.into(), None))?;
     match checked {
         Ok(_no_proof) => {
             print("Authentication succeeded.\n")?;

@@ -1,11 +1,11 @@
 //! The way from a desktop to the simulated farm.
 
 use std::io;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use broker::farm::routes::Routes;
 use broker::farm::view::FarmView;
+use broker::net::ClientAddress;
 use broker::profiles::{BrowserLogin, BrowserOptions};
 use broker::requests::{Cause, Desktop, NoDesktop, SelectedAgent};
 use broker::web::desktop::{DesktopGate, DesktopRequest, OtherSession, PromptOutcome};
@@ -89,7 +89,7 @@ impl DesktopGate for &Scene<'_> {
         Ok(ours)
     }
 
-    fn begin_prompts(&self, _: &Desktop, _: IpAddr) -> Option<impl FnOnce(PromptOutcome)> {
+    fn begin_prompts(&self, _: &Desktop, _: ClientAddress) -> Option<impl FnOnce(PromptOutcome)> {
         Some(|outcome| self.record("audit", format!("{outcome:?}")))
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use broker::auth::Credentials;
+use broker::net::ClientAddress;
 use broker::requests::WantedDesktop;
 use broker::web::desktop::DesktopRequest;
 use proto::screen::{Keyboard, Locales, Size, Tab};
@@ -20,7 +21,7 @@ pub(super) async fn open(services: &Services<'_>, id: u64, closed: CancellationT
     let request = DesktopRequest {
         language: broker::web::desktop::Language::default(),
         credentials: Some(Credentials::default()),
-        client: [192, 0, 2, 1].into(),
+        client: ClientAddress::Known([192, 0, 2, 1].into()),
         profile: "farm".to_owned(),
         wanted: WantedDesktop::Any,
         size: Size::nearest(800, 600),

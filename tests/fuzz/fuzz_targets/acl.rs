@@ -38,7 +38,7 @@ fuzz_target!(|input: Input<'_>| {
     let asker = Asker {
         user: user.as_ref(),
         groups: groups.as_ref(),
-        client: IpAddr::V4(Ipv4Addr::from(input.client)),
+        client: Some(IpAddr::V4(Ipv4Addr::from(input.client))),
         client_names: &ClientNames::default(),
     };
     let acl = &profile.acl;

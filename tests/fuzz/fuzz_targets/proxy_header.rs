@@ -29,7 +29,7 @@ fuzz_target!(|of_client: &[u8]| {
         let _any = client_of(proxy, of_client);
         let real = IpAddr::from([192, 0, 2, 7]);
         let found = client_of(proxy, &[of_client, appended.as_bytes()].concat());
-        assert!(found.is_none_or(|found| found == real), "{found:?}");
-        assert!(client_of(real, of_client).is_none_or(|found| found == real));
+        assert!(found.is_none_or(|found| found.peer() == real), "{found:?}");
+        assert!(client_of(real, of_client).is_none_or(|found| found.peer() == real));
     }
 });

@@ -12,8 +12,8 @@ pub struct Asker<'a> {
     pub user: Option<&'a Matching>,
     /// The entries of group lists that mean a group of that user; None if the groups were not looked up.
     pub groups: Option<&'a Matching>,
-    /// The address of the client.
-    pub client: IpAddr,
+    /// The address of the client; None if it is unknown.
+    pub client: Option<IpAddr>,
     /// The addresses of the clients that ACLs name.
     pub client_names: &'a ClientNames,
 }

@@ -15,7 +15,7 @@ impl Acl {
         let stranger = Asker {
             user: Some(&nobody),
             groups: Some(&nobody),
-            client: [0; 4].into(),
+            client: None,
             client_names: &ClientNames::default(),
         };
         !self.is_closed() && self.about_user(&stranger, Doubt::Against).allows()

@@ -151,7 +151,14 @@ impl List for ClientList {
 }
 
 /// Whether a list means a client.
-pub(super) fn matches(list: &[ClientPattern], client: IpAddr, names: &ClientNames) -> Match {
+pub(super) fn matches(list: &[ClientPattern], client: Option<IpAddr>, names: &ClientNames) -> Match {
+    let Some(client) = client else {
+        return match list {
+            [] => Match::No,
+            _ if list.contains(&ClientPattern::Any) => Match::Yes,
+            _ => Match::Unknown,
+        };
+    };
     let mut result = Match::No;
     for pattern in list {
         match pattern.matches(client, names) {

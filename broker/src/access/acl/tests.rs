@@ -29,7 +29,7 @@ fn as_alice<R>(groups: Option<&Matching>, look: impl Fn(&Asker<'_>) -> R) -> R {
     look(&Asker {
         user: Some(&Matching::certain(&["alice"])),
         groups,
-        client: client("10.0.0.1"),
+        client: Some(client("10.0.0.1")),
         client_names: &ClientNames::default(),
     })
 }
@@ -52,7 +52,7 @@ fn entries_that_may_mean_the_user_match_in_deny_lists_only() {
         let asker = Asker {
             user: Some(user),
             groups: Some(&Matching::default()),
-            client: client("10.0.0.1"),
+            client: Some(client("10.0.0.1")),
             client_names: &ClientNames::default(),
         };
         let allows = |users| {

@@ -216,5 +216,6 @@ async fn logout_closes_the_desktops_of_one_login_even_after_its_expiry() {
             expected
         );
     }
-    page.withdrawn(config, &at_home, [10, 0, 0, 1].into()).await;
+    page.withdrawn(config, &at_home, IpAddr::from([10, 0, 0, 1]).into())
+        .await;
 }

@@ -17,7 +17,7 @@ async fn ask(
     sent: &Credentials,
 ) -> Result<Granted, WhyDenied> {
     let source = Source {
-        client: DESK,
+        client: DESK.into(),
         peer: Some(LocalPeer::new("alice", "", "x2gobroker").unwrap()),
     };
     let logins = LoginRules::default();

@@ -257,7 +257,7 @@ fn is_shown(text: &str, id: &str, user: &str, group: &str, client: &str) -> bool
     profiles.get(id).unwrap().acl.allows(&Asker {
         user: Some(&Matching::certain(&[user])),
         groups: Some(&Matching::certain(&[group])),
-        client: client.parse().unwrap(),
+        client: Some(client.parse().unwrap()),
         client_names: &ClientNames::default(),
     })
 }

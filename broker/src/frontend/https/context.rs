@@ -1,6 +1,5 @@
 //! What the tasks of the HTTP front end share: its state, and the facts about the connection of a request.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -8,7 +7,7 @@ use http::request::Parts;
 use runtime::Clock;
 
 use super::body::BodyReader;
-use super::listen::ClientAddress;
+use crate::net::ClientAddress;
 use crate::net::connection_limits::{ConnectionPermit, Processing};
 use crate::requests::Broker;
 
@@ -23,11 +22,8 @@ pub struct Frontend {
 }
 
 /// Returns the address of the client, which the listener has stored.
-pub(super) fn client(head: &Parts) -> Result<IpAddr, StatusCode> {
-    match head.extensions.get::<ClientAddress>() {
-        Some(ClientAddress(client)) => Ok(*client),
-        None => Err(StatusCode::INTERNAL_SERVER_ERROR),
-    }
+pub(super) fn client(head: &Parts) -> Result<ClientAddress, StatusCode> {
+    head.extensions.get().copied().ok_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 /// Marks a request as completely received. As long as the returned value exists, no new connection

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use runtime::LogLimit;
@@ -23,14 +23,10 @@ use super::access;
 use super::respond::failure;
 use super::sites::Sites;
 use super::upgrade::Upgrade;
-use crate::net::TrustedProxies;
+use crate::net::{ClientAddress, TrustedProxies};
 use crate::net::connection_limits::{ConnectionLimits, ConnectionPermit};
 use crate::net::socket::{Accepted, Peer, Socket, Stream, end_all};
 use crate::process::Phase;
-
-/// The address of the client, stored as a request extension.
-#[derive(Clone, Copy, Debug)]
-pub struct ClientAddress(pub IpAddr);
 
 /// State that all listeners of a daemon share.
 #[derive(Clone, Debug)]
@@ -274,11 +270,7 @@ impl HttpServer {
     async fn answer(&self, peer: Peer, mut request: hyper::Request<Body>) -> Result<Response, !> {
         let headers = request.headers();
         let named_by_headers = match peer {
-            Peer::Tcp(peer) => {
-                let peer = peer.ip().to_canonical();
-                self.report_unlisted_proxy(peer, headers);
-                self.proxies.client(peer, headers)
-            }
+            Peer::Tcp(peer) => self.proxies.client(peer.ip().to_canonical(), headers),
             // Only the local proxy and root can connect to the Unix socket.
             Peer::Unix => self.proxies.client_of_trusted(THIS_HOST, headers),
         };
@@ -289,7 +281,10 @@ impl HttpServer {
                 return Ok(failure(StatusCode::BAD_REQUEST).into_response());
             }
         };
-        request.extensions_mut().insert(ClientAddress(client));
+        if let ClientAddress::Behind(proxy) = client {
+ report_unlisted_proxy(proxy);
+}
+ request.extensions_mut().insert(client);
         let method = request.method().clone();
         let path = request.uri().path().to_owned();
         let begun = Instant::now();
@@ -297,18 +292,16 @@ impl HttpServer {
         access::log(client, &method, &path, begun.elapsed(), answer.status());
         Ok(answer)
     }
+}
 
-    /// Warns about a peer that sends the header of a proxy, but is not in `trusted-proxies`. All clients of
-    /// such a proxy have its address: in ACLs, and for delays after wrong passwords.
-    fn report_unlisted_proxy(&self, peer: IpAddr, headers: &HeaderMap) {
-        static LINES: LogLimit<IpAddr> = LogLimit::new(PROXY_WARNINGS);
-        if self.proxies.ignores(peer, headers) && LINES.record(peer).is_some() {
-            warn!(
-                client = %peer,
-                "the client address in a header was ignored; if this client is a proxy of yours, add it to \
-                 trusted-proxies in [http]"
-            );
-        }
+fn report_unlisted_proxy(proxy: IpAddr) {
+    static LINES: LogLimit<IpAddr> = LogLimit::new(PROXY_WARNINGS);
+    if LINES.record(proxy).is_some() {
+        warn!(
+            client = %proxy,
+            "a proxy's header was ignored, so its clients have an unknown address; if this is a proxy of yours, add it to \
+             trusted-proxies in [http], and let it set the header that forwarded-header names"
+        );
     }
 }
 

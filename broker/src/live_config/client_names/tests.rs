@@ -24,7 +24,7 @@ fn sees(settings: &Settings, address: &str, client_names: &ClientNames) -> bool 
     profile.acl.allows(&Asker {
         user: None,
         groups: None,
-        client: address.parse().unwrap(),
+        client: Some(address.parse().unwrap()),
         client_names,
     })
 }

@@ -87,7 +87,7 @@ impl Host {
         let sees = profiles.get("p").unwrap().acl.allows(&Asker {
             user: Some(&user),
             groups: Some(&groups),
-            client: CLIENT,
+            client: Some(CLIENT),
             client_names: &ClientNames::default(),
         });
         (sees, warnings)

@@ -1,6 +1,5 @@
 //! What is known before a server is asked: who wants what, the settings, and one snapshot of the profile's servers.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::v1::LoginProof;
@@ -15,6 +14,7 @@ use crate::placement::{PlacementKey, Preferred};
 use crate::profiles::{ProfileHost, SessionProfile, SessionProfiles};
 use crate::requests::selected::Selected;
 use crate::requests::wanted_desktop::WantedDesktop;
+use crate::net::ClientAddress;
 
 /// A user who has logged in, and wants a session of a profile that they may use.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ pub struct Applicant<'a> {
     pub has_account: bool,
     pub client: Client<'a>,
     /// The address of the client, as ACLs see it.
-    pub address: IpAddr,
+    pub address: ClientAddress,
 }
 
 /// The kinds of clients that selection tells apart.
@@ -174,7 +174,7 @@ impl<'a> Facts<'a> {
     /// Returns the hosts that the profile prefers for this client.
     pub(super) fn preferred(&self) -> Vec<Preferred<'a, '_>> {
         let entries = self.mesh.preferences();
-        let applicable = entries.filter(|(entry, _)| entry.applies_to(self.applicant.address));
+        let applicable = entries.filter(|(entry, _)| entry.applies_to(self.applicant.address.known()));
         let with_legacy = applicable.map(|(entry, mut preferred)| {
             for (idx, server) in (self.mesh.count()..).zip(self.legacy) {
                 if entry.names(server.host) {

@@ -295,7 +295,7 @@ pub(super) fn with_facts<T>(
         profiles: &profiles,
         proof: None,
         has_account: !has("no-account"),
-        address: [10, 1, 0, 7].into(),
+        address: crate::net::ClientAddress::Known([10, 1, 0, 7].into()),
         client: clients
             .into_iter()
             .find(|(word, _)| has(*word))

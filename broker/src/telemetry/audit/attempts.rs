@@ -6,7 +6,7 @@ use proto::operator::Event;
 use proto::{LoginClient, has_normal_form, normal_form};
 use serde::{Deserialize, Serialize};
 
-use crate::net::site_of;
+use crate::net::{ClientAddress, site_of};
 use crate::telemetry::recent::{Entry, Item, Recent, Stored, ranked_by_site};
 
 /// How a request for access has ended.
@@ -24,6 +24,9 @@ pub(crate) struct Attempt {
     /// As typed, so it may be a password.
     pub(crate) user: String,
     pub(crate) client: IpAddr,
+    /// Whether `client` has only passed the request on, from an unknown address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_behind: bool,
     /// None for the operator page.
     pub(crate) client_kind: Option<LoginClient>,
     pub(crate) access: Access,
@@ -130,10 +133,16 @@ impl Attempt {
     fn event(&self, time: u64) -> Event {
         let Self {
             user,
-            client,
+            client: peer,
+            is_behind,
             client_kind,
             access,
         } = self;
+        let (address, client) = if *is_behind {
+            (ClientAddress::Behind(*peer), format!("an unknown address behind {peer}"))
+        } else {
+            (ClientAddress::Known(*peer), peer.to_string())
+        };
         let with = match client_kind {
             Some(LoginClient::Xpra) => " with xpra",
             _ => "",
@@ -148,7 +157,7 @@ impl Attempt {
                     format!("was refused from {client} after single sign-on: {why}")
                 }
             },
-            client: client.to_string(),
+            client: address.or_unspecified().to_string(),
             client_kind: match client_kind {
                 // Scripts know only this name.
                 Some(LoginClient::Ssh) => LoginClient::X2GoClient.name(),
@@ -179,6 +188,7 @@ mod tests {
         Attempt {
             user: user.to_owned(),
             client: client.parse().unwrap(),
+is_behind: false,
             client_kind: None,
             access: Access::Refused("wrong".to_owned()),
         }

@@ -41,7 +41,7 @@ fields! {
     By = "by" in "authentication";
     /// `operator`, `drain`, `limit`, `full-server`, `idle`, `user`, `take-over` or `crash`.
     Cause = "cause" in "session";
-    /// The client's IP address.
+    /// The client's IP address. With `unknown_address`, the address of the host that passed the request on.
     Client = "client" in "authentication, decision";
     /// `xpra` if the xpra gateway wrote the record.
     Frontend = "frontend" in "authentication, decision";
@@ -79,6 +79,8 @@ fields! {
     Through = "through" in "decision";
     /// When the record was written, in UTC.
     Time = "time" in "all";
+    /// `true` if the client's address is unknown, as behind a proxy that is not trusted. Absent otherwise.
+    UnknownAddress = "unknown_address" in "authentication, decision";
     /// The user name. `null` if it is missing or invalid, because it may be a mistyped password.
     User = "user" in "authentication, decision";
     /// The reason for a refusal, a failure, or the change of a session.

@@ -1,7 +1,5 @@
 //! The format of audit records.
 
-use std::net::IpAddr;
-
 use proto::LoginClient;
 use runtime::Clock;
 use serde::Serializer as _;
@@ -12,6 +10,7 @@ use time::macros::format_description;
 
 use super::attempts::{Access, Attempt};
 use super::field::Field;
+use crate::net::ClientAddress;
 
 /// An audit record under construction.
 #[derive(Clone, Debug)]
@@ -23,11 +22,15 @@ pub struct Record {
 
 impl Record {
     /// Creates a record about a request from `client` to the broker `site`.
-    pub fn new(kind: &str, site: &str, client: IpAddr) -> Self {
-        Self::empty()
+    pub fn new(kind: &str, site: &str, client: ClientAddress) -> Self {
+        let record = Self::empty()
             .with(Field::Record, kind)
             .with(Field::Broker, site)
-            .with(Field::Client, client.to_canonical().to_string())
+            .with(Field::Client, client.to_string());
+        match client {
+            ClientAddress::Known(_) => record,
+            ClientAddress::Behind(_) => record.with(Field::UnknownAddress, true),
+        }
     }
 
     /// Creates a record about a session that was suspended or ended.
@@ -85,6 +88,7 @@ impl Record {
             access,
             user: text(Field::User)?.to_owned(),
             client: text(Field::Client)?.parse().ok()?,
+            is_behind: self.fields.iter().any(|(key, _)| *key == Field::UnknownAddress.key()),
             client_kind: self.client_kind,
         })
     }

@@ -27,7 +27,7 @@ fn record(user: &str) -> Record {
         authid: Secret::new("pl4nted".to_owned()),
         person: None,
     };
-    Record::of("authentication", "", &credentials, DESK)
+    Record::of("authentication", "", &credentials, DESK.into())
 }
 
 /// Returns the queued records as JSON.
@@ -60,7 +60,7 @@ fn released_records_are_written_the_same_way() {
     let farm = Farm::new("office");
     for line in log.lines().filter(|line| !line.is_empty()) {
         let fields: BTreeMap<&'static str, Value> = serde_json::from_str(line).unwrap();
-        let mut record = Record::new("", "", DESK);
+        let mut record = Record::new("", "", DESK.into());
         for (key, value) in fields.iter().rev() {
             let field = Field::ALL.iter().find(|field| field.key() == *key);
             record = record.with(*field.unwrap(), value.clone());

@@ -1,7 +1,6 @@
 //! What a desktop needs of the rest of the broker. The simulation in `tests/faults` replaces the gate.
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use proto::screen::{ByKeyType, Keyboard, Locales, Size, Tab};
@@ -17,6 +16,7 @@ use crate::farm::view::feed::FeedHandle;
 use crate::keyed_limiter::KeyedLimiter;
 use crate::requests::{Desktop, NoDesktop, WantedDesktop};
 use crate::web::common::{Language, OtherSession};
+use crate::net::ClientAddress;
 
 /// The services that all desktops of a broker share.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub struct DesktopLimits(pub(super) Arc<KeyedLimiter<Username>>);
 pub struct DesktopRequest {
     /// None without a cookie.
     pub credentials: Option<Credentials>,
-    pub client: IpAddr,
+    pub client: ClientAddress,
     pub language: Language,
     pub profile: String,
     pub wanted: WantedDesktop,
@@ -85,7 +85,7 @@ pub trait DesktopGate {
     fn begin_prompts(
         &self,
         desktop: &Desktop,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Option<impl FnOnce(PromptOutcome)>;
 }
 

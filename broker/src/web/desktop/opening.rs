@@ -363,7 +363,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             size: self.request.size,
             keyboard: self.request.keyboard.clone(),
             clipboard: options.clipboard,
-            client: self.request.client,
+            client: self.request.client.peer(),
             known: Some([self.choice.known.as_slice(), &self.found].concat()),
             tab: self.request.tab,
             has_sound: options.has_sound,

@@ -1,6 +1,5 @@
 //! Login and logout of operators.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -16,7 +15,7 @@ use super::sessions::Operator;
 use super::state::{Page, PageState};
 use crate::auth::{Credentials, Terms, WhyDenied};
 use crate::config::{Branding, LoginMethods};
-use crate::frontend::https::ClientAddress;
+use crate::net::ClientAddress;
 use crate::requests::PageLogin;
 use crate::web::common::{
     Language, LoginPage, cookie_value, credentials_of, is_encrypted, login_socket, render,
@@ -55,7 +54,7 @@ pub(super) async fn form(State(page): PageState) -> Response {
 
 pub(super) async fn log_in(
     State(page): PageState,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     headers: HeaderMap,
     form: Bytes,
 ) -> Response {
@@ -91,7 +90,7 @@ pub(super) async fn log_in(
 
 pub(super) async fn socket(
     State(page): PageState,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     request: Request,
 ) -> Response {
     login_socket(request, REFUSED.into(), move |credentials| async move {
@@ -135,7 +134,7 @@ impl Page {
     async fn pass(
         &self,
         credentials: Credentials,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<(PageLogin, StaffRole), WhyDenied> {
         let login = match self
             .sources

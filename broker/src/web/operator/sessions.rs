@@ -1,7 +1,6 @@
 //! Operators who have logged in. Only this replica knows them, and only until it is restarted.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use proto::{BrokerUser, StaffRole, v1};
 use tokio::time::Instant;
+use crate::net::ClientAddress;
 
 /// An operator or a member of the help desk who has logged in.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub(super) struct Operator {
     /// Proves the login to agents; none if the authservice did not issue one.
     pub(super) proof: Option<v1::LoginProof>,
     /// The address of the browser at the login.
-    pub(super) client: IpAddr,
+    pub(super) client: ClientAddress,
     /// The time of the login, in milliseconds since 1970.
     pub(super) since: u64,
 }
@@ -116,7 +116,7 @@ mod tests {
             user: BrokerUser::parse("alice").unwrap(),
             role: proto::StaffRole::Operator,
             proof: None,
-            client: [192, 0, 2, 1].into(),
+            client: super::ClientAddress::Known([192, 0, 2, 1].into()),
             since: 0,
         }
     }

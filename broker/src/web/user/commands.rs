@@ -1,6 +1,5 @@
 //! Orders of users to the agents: suspend or end one of their sessions.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::Extension;
@@ -20,7 +19,7 @@ use super::state::{PageState, UserPage};
 use crate::farm::agents::AskError;
 use crate::farm::view::FarmView;
 use crate::frontend::form::field;
-use crate::frontend::https::ClientAddress;
+use crate::net::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::telemetry::audit::Field;
 use crate::web::common::Language;
@@ -51,7 +50,7 @@ enum CommandError {
 pub(super) async fn command(
     State(page): PageState,
     Extension(language): Extension<Language>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     headers: HeaderMap,
     form: Bytes,
@@ -123,7 +122,7 @@ impl UserPage {
         &self,
         command: &SessionCommand,
         account: &Username,
-        client: IpAddr,
+        client: ClientAddress,
         result: &Result<(), CommandError>,
     ) {
         static FAILURES: LogLimit<Username> = LogLimit::new(Duration::from_secs(10));

@@ -1,7 +1,6 @@
 //! Gives desktops what they need of the user page: its login, its selection of a server, and its list of sessions.
 
 use std::io;
-use std::net::IpAddr;
 
 use proto::screen::ByKeyType;
 use proto::{NodeId, PublicKey};
@@ -16,6 +15,7 @@ use crate::requests::{Desktop, NoDesktop, PageGate};
 use crate::telemetry::audit::Field;
 use crate::web::common::OtherSession;
 use crate::web::desktop::{DesktopGate, DesktopRequest, PromptOutcome, connect};
+use crate::net::ClientAddress;
 
 impl DesktopGate for PageGate {
     type Stream = TcpStream;
@@ -61,7 +61,7 @@ impl DesktopGate for PageGate {
     fn begin_prompts(
         &self,
         desktop: &Desktop,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Option<impl FnOnce(PromptOutcome)> {
         let Desktop { account, node, .. } = desktop;
         let record = self

@@ -1,6 +1,5 @@
 //! Login and logout of users. The cookie contains the AUTHID of the login.
 
-use std::net::IpAddr;
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -16,7 +15,7 @@ use super::own_sessions::User;
 use super::provider_login::ProviderLogin;
 use super::state::{PageState, UserPage, desktop_query};
 use crate::auth::{Credentials, Terms, WhyDenied};
-use crate::frontend::https::ClientAddress;
+use crate::net::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::requests::{PageGate, PageLogin};
 use crate::web::common::{
@@ -26,7 +25,7 @@ use crate::web::common::{
 pub(super) async fn log_in(
     State(page): PageState,
     Extension(language): Extension<Language>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     (uri, headers): (Uri, HeaderMap),
     form: Bytes,
@@ -65,7 +64,7 @@ pub(super) async fn log_in(
 
 pub(super) async fn socket(
     State(page): PageState,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     request: Request,
 ) -> Response {
     login_socket(request, refused(), move |credentials| async move {
@@ -77,7 +76,7 @@ pub(super) async fn socket(
 /// Ends the login, so that a copy of the cookie is not valid either.
 pub(super) async fn log_out(
     State(page): PageState,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     headers: HeaderMap,
 ) -> Response {
     if let Some(credentials) = credentials_in(&headers) {
@@ -93,7 +92,7 @@ pub(super) async fn log_out(
 
 impl UserPage {
     /// Returns the user whose cookie a browser sends; None if it is missing or no longer valid.
-    pub(super) async fn user(&self, headers: &HeaderMap, client: IpAddr) -> Option<User> {
+    pub(super) async fn user(&self, headers: &HeaderMap, client: ClientAddress) -> Option<User> {
         User::logged_in(&self.gate, credentials_in(headers), client).await
     }
 }
@@ -103,7 +102,7 @@ impl User {
     pub(super) async fn logged_in(
         gate: &PageGate,
         credentials: Option<Credentials>,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Option<Self> {
         let login = gate
             .pass(credentials?, client, Terms::OF_COOKIE)

@@ -12,7 +12,7 @@ use super::state::{PageState, UserPage};
 use crate::auth::{WhyDenied, WhyKept};
 use crate::config::Branding;
 use crate::frontend::form::field;
-use crate::frontend::https::ClientAddress;
+use crate::net::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::web::common::{Language, credentials_of, render};
 
@@ -44,7 +44,7 @@ impl UserPage {
 pub(super) async fn change(
     State(page): PageState,
     Extension(language): Extension<Language>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     form: Bytes,
 ) -> Response {

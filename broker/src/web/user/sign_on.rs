@@ -4,7 +4,6 @@
 
 mod cookie;
 
-use std::net::IpAddr;
 
 use askama::Template;
 use axum::Extension;
@@ -22,7 +21,7 @@ use super::state::{PageState, UserPage, desktop_query};
 use crate::auth::{Terms, WhyDenied};
 use crate::config::Branding;
 use crate::frontend::form::field;
-use crate::frontend::https::ClientAddress;
+use crate::net::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::web::common::{Language, is_from_other_site, render};
 use cookie::PendingSignOn;
@@ -41,7 +40,7 @@ struct ContinuePage<'a> {
 pub(super) async fn to_public_address(
     State(page): PageState,
     Extension(language): Extension<Language>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     uri: Uri,
 ) -> Response {
     let query = desktop_query(&uri).unwrap_or_default();
@@ -56,7 +55,7 @@ pub(super) async fn to_public_address(
 pub(super) async fn to_provider(
     State(page): PageState,
     Extension(language): Extension<Language>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
@@ -90,7 +89,7 @@ pub(super) async fn to_provider(
 pub(super) async fn callback(
     State(page): PageState,
     Extension(language): Extension<Language>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     uri: Uri,
     headers: HeaderMap,
@@ -159,7 +158,7 @@ impl UserPage {
         language: &Language,
         callback: SignOnCallback,
         pending: &PendingSignOn,
-        client: IpAddr,
+        client: ClientAddress,
     ) -> Result<Response, SignOnAnswer> {
         let credentials = self.gate.finish_sign_on(callback, client).await?;
         let name = credentials.user.clone();
@@ -206,7 +205,7 @@ impl UserPage {
     fn cannot_begin(
         &self,
         language: &Language,
-        client: IpAddr,
+        client: ClientAddress,
         refusal: &SignOnAnswer,
         link: &Uri,
     ) -> Response {

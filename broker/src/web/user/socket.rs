@@ -1,6 +1,5 @@
 //! The route that opens the WebSocket of a desktop.
 
-use std::net::IpAddr;
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -13,15 +12,16 @@ use proto::screen::{Keyboard, Locales, Size, Tab};
 use super::login::credentials_in;
 use super::state::PageState;
 use crate::frontend::form::field;
-use crate::frontend::https::{ClientAddress, Upgrade, failure};
+use crate::frontend::https::{Upgrade, failure};
 use crate::net::connection_limits::ConnectionPermit;
 use crate::net::websocket;
 use crate::requests::WantedDesktop;
 use crate::web::desktop::DesktopRequest;
+use crate::net::ClientAddress;
 
 pub(super) async fn upgrade(
     State(page): PageState,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     Extension(upgrade): Extension<Upgrade>,
     Extension(connection): Extension<ConnectionPermit>,
     mut request: Request,
@@ -49,7 +49,7 @@ pub(super) async fn upgrade(
     response
 }
 
-fn parse(request: &Request, client: IpAddr) -> Option<DesktopRequest> {
+fn parse(request: &Request, client: ClientAddress) -> Option<DesktopRequest> {
     let field = |name| field(request.uri().query().unwrap_or_default().as_bytes(), name);
     Some(DesktopRequest {
         credentials: credentials_in(request.headers()),

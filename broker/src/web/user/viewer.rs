@@ -14,7 +14,7 @@ use super::scripts;
 use super::state::PageState;
 use crate::config::Branding;
 use crate::frontend::form::field;
-use crate::frontend::https::ClientAddress;
+use crate::net::ClientAddress;
 use crate::requests::NoDesktop;
 use crate::web::common::{Language, is_from_other_site, render};
 
@@ -42,7 +42,7 @@ impl DesktopPage<'_> {
 pub(super) async fn page(
     State(page): PageState,
     Extension(language): Extension<Language>,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    Extension(client): Extension<ClientAddress>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {

@@ -70,7 +70,7 @@ fn entries_match_addresses_networks_ranges_and_names() {
         ("never-heard-of", "10.77.0.20", Unknown),
     ];
     for (text, address, expected) in cases {
-        let found = matches(&[pattern(text)], client(address), &desks());
+        let found = matches(&[pattern(text)], Some(client(address)), &desks());
         assert_eq!(found, expected, "{text} {address}");
     }
 }
@@ -144,7 +144,7 @@ fn denied_client_sees_no_profile() {
             acl.allows(&Asker {
                 user: Some(&Matching::certain(&["alice"])),
                 groups: None,
-                client: client(address),
+                client: Some(client(address)),
                 client_names: &desks(),
             })
         };
@@ -153,5 +153,27 @@ fn denied_client_sees_no_profile() {
             *expected,
             "{allow:?} {deny:?}"
         );
+    }
+}
+
+#[test]
+fn unknown_address_is_in_no_allowed_network_and_in_every_denied_one() {
+    use crate::access::acl::Order::{AllowDeny, DenyAllow};
+    let cases: &[(&[&str], &[&str], _, _)] = &[
+        (&["0.0.0.0/0", "::/0"], &[], DenyAllow, false),
+        (&["desk1.lab.test"], &[], DenyAllow, false),
+        (&["ALL"], &[], DenyAllow, true),
+        (&["ALL"], &["192.0.2.7"], DenyAllow, false),
+        (&["ALL"], &["desk1.lab.test"], DenyAllow, false),
+        (&["ALL"], &["192.0.2.7"], AllowDeny, true),
+    ];
+    for &(allow, deny, order, expected) in cases {
+        let patterns = |list: &[&str]| list.iter().map(|text| pattern(text)).collect();
+        let acl = Acl {
+            clients: Some(Rules { allow: patterns(allow), deny: patterns(deny), order }),
+            ..Acl::default()
+        };
+        let asker = Asker { user: None, groups: None, client: None, client_names: &desks() };
+        assert_eq!(acl.allows(&asker), expected, "{allow:?} {deny:?}");
     }
 }

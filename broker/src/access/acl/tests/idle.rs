@@ -61,7 +61,7 @@ fn admitted(acl: &Acl, all: &[Somebody]) -> Vec<bool> {
         acl.allows(&Asker {
             user: Some(&one.user),
             groups: Some(&one.groups),
-            client: one.client,
+            client: Some(one.client),
             client_names: &one.client_names,
         })
     };

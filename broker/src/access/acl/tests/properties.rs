@@ -81,7 +81,7 @@ impl User {
         look(&Asker {
             user: user.as_ref(),
             groups: groups.as_ref(),
-            client: client(self.at),
+            client: Some(client(self.at)),
             client_names: &client_names,
         })
     }

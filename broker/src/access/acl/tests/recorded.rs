@@ -45,7 +45,7 @@ fn visible_profiles_match_the_original_except_for_its_known_bugs() {
         let asker = Asker {
             user: Some(&Matching::certain(&[user])),
             groups: Some(&groups),
-            client: client(address),
+            client: Some(client(address)),
             client_names: &client_names,
         };
         let recorded = golden::body(case, "response.http");

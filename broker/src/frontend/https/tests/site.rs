@@ -20,7 +20,7 @@ use crate::farm::history::History;
 use crate::farm::peers::Peers;
 use crate::farm::view::feed::Feed;
 use crate::farm::view::testing::{OnlyProbes, node};
-use crate::frontend::https::{BodyReader, ClientAddress, Frontend, router};
+use crate::frontend::https::{BodyReader, Frontend, router};
 use crate::legacy_agents::LegacyAgents;
 use crate::live_config::Settings;
 use crate::live_config::client_names::ClientNamesResolver;
@@ -30,6 +30,7 @@ use crate::requests::access::Directory;
 use crate::requests::{Broker, FarmServices};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::metrics::RequestMetrics;
+use crate::net::ClientAddress;
 
 pub(super) struct FrontendSite {
     app: Router,
@@ -121,7 +122,7 @@ impl FrontendSite {
         let request = Request::builder().method(method).uri(path);
         let request = request
             .header("authorization", authorization)
-            .extension(ClientAddress([10, 77, 0, 20].into()));
+            .extension(ClientAddress::Known([10, 77, 0, 20].into()));
         let request = request.body(Body::from(body.to_owned()));
         let response = self.app.clone().oneshot(request.unwrap()).await.unwrap();
         let (parts, body) = response.into_parts();
