@@ -140,6 +140,16 @@ impl Steps {
         failure.is_some_and(|failure| failure.has_code(&Code::SshdRefuses))
     }
 
+    /// Returns why a temporary key would make this user's password worth more than it is at sshd.
+    pub(crate) async fn against_password(&self, user: &Username) -> Option<String> {
+        if !self.0.are_needed {
+            return None;
+        }
+        timeout(STEP_TIMEOUT, self.0.sshd.against_password(user))
+            .await
+            .ok()?
+    }
+
     /// Returns how brokers log in to sshd for browsers, or why they can't. Blocks briefly.
     pub(crate) fn sshd_for_browsers(&self) -> BrowserAccess {
         let mut sshd = self.0.sshd.for_browsers()?;
@@ -204,7 +214,18 @@ impl Steps {
             self.apply_methods(user, methods, &mut results).await;
         }
         results.extend([folders.last_room(), cleaner]);
-        results.extend(sshd.factors(&locked(reports).needs()));
+        let needs = locked(reports).needs();
+        results.extend(sshd.factors(&needs));
+        if needs.gives_keys_for_passwords()
+            && !results
+                .iter()
+                .any(|result| result.has_code(&Code::FactorSkipped))
+            && let Some(why) = self.against_password(user).await
+        {
+            results.retain(|result| !result.is_of(Step::Keys) || result.outcome.code().is_some());
+            let text = format!("a login with a password gets no temporary key: {why}");
+            results.push(Step::Keys.warning(Code::FactorSkipped, text));
+        }
         results.sort_by_key(|result| ON_SERVER.iter().position(|step| result.is_of(*step)));
         self.unless_skipped(results)
     }

@@ -47,8 +47,8 @@ use tokio::time::sleep;
 use tracing::{debug, info};
 
 use crate::config::{AuthConfig, Mechanism};
-use crate::telemetry::audit::Audit;
 use crate::net::ClientAddress;
+use crate::telemetry::audit::Audit;
 use account::Standing;
 use attempt::Attempt;
 use audit::{CheckedBy, Report};
@@ -201,7 +201,12 @@ impl Authenticator {
 
     /// Returns when the login of an AUTHID has been ended. Its expiry does not count. Keeps checking the account for a
     /// user at `client`.
-    pub(crate) async fn withdrawn(&self, config: &AuthConfig, authid: &Secret, client: ClientAddress) {
+    pub(crate) async fn withdrawn(
+        &self,
+        config: &AuthConfig,
+        authid: &Secret,
+        client: ClientAddress,
+    ) {
         let Parts {
             authids, shared, ..
         } = &*self.parts;
@@ -324,8 +329,13 @@ impl Authenticator {
             },
             Step::AskForPassword => self.log_in(attempt, report).await?,
         };
+        let is_delegated = peer.is_some() || issued.is_sign_on();
         Ok(Granted {
-            who: Authenticated { login, client },
+            who: Authenticated {
+                login,
+                client,
+                is_delegated,
+            },
             authid: issued.authid,
             // SSH logins work without an authservice, but agents must not act for an unchecked account.
             proof: issued.proof.filter(|_| of_peer.is_ok()),

@@ -85,7 +85,7 @@ const GLOBAL: &[KeyDoc] = &[
     key("keep-own", "list of certificate, proxy, ssh-host-keys or keepalived", "", "What this broker does not share with the others. It is neither copied nor compared; see x2gobroker-setup(8)."),
     key("default-agent-hostkey-policy", "RejectPolicy, WarningPolicy or AutoAddPolicy", "RejectPolicy", "Policy for unknown SSH host keys of servers that have a legacy agent."),
     key("default-session-autologin", "yes or no", "no", "Let clients log in to X2Go servers with temporary SSH keys."),
-    key("keys-may-skip-factors", "yes or no", "no", "Accept that temporary keys get around a second factor that a server's sshd asks for and the brokers do not. This only turns off the warning factor-skipped."),
+    key("keys-may-skip-factors", "yes or no", "no", "Give temporary keys for a password alone, even where a server's sshd asks for a second factor, and to members of sudo, wheel or admin where it takes no passwords. This also turns off the warning factor-skipped."),
     key("default-authorized-keys", "file name", "%h/.x2go/authorized_keys", "File on the X2Go servers in which temporary keys are installed."),
     key("default-sshproxy-authorized-keys", "file name", "%h/.x2go/authorized_keys", "File on SSH proxies in which temporary keys are installed."),
     key("autologin-key-life", "seconds", "20", "Lifetime of a temporary key. Except for browsers, it is at least 300 seconds if the user has a session to resume, because X2Go Client then prompts the user before it logs in."),

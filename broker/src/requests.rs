@@ -28,9 +28,9 @@ use std::sync::Arc;
 
 use crate::auth::{Authenticator, Granted, Source, WhyDenied};
 use crate::live_config::{Backend, Settings, SettingsWatch};
+use crate::net::ClientAddress;
 use crate::placement::PlacementKey;
 use crate::scripts::Scripts;
-use crate::net::ClientAddress;
 use access::Directory;
 use audit::Decision;
 use client_event::log_client_event;

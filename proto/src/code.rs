@@ -181,7 +181,7 @@ codes! {
     /// The folder or file with the secrets of a second factor does not exist on a broker.
     FactorSecretsMissing = "factor-secrets-missing", Error, stops_logins: false,
         Always("mount, copy or restore it, see /usr/share/doc/x2gobroker-common/docs/second-factors.md");
-    /// A server's sshd asks for more than the brokers do, and temporary keys get around that.
+    /// A server's sshd asks for more than the brokers do. Temporary keys would get around that, so logins with a password alone get none.
     FactorSkipped = "factor-skipped", Warning, stops_logins: false,
         Always("add the factor to /etc/pam.d/x2gobroker on the brokers, see /usr/share/doc/x2gobroker-common/docs/second-factors.md; or set keys-may-skip-factors = yes");
     /// The brokers' PAM service has a second factor, but a password alone is enough.

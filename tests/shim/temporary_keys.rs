@@ -124,6 +124,7 @@ pub(crate) async fn outcome(
     key: v1::KeyGrant,
 ) -> v1::KeyOutcome {
     let request = v1::AddKeyRequest {
+        is_for_password_alone: false,
         node: "s1".to_owned(),
         user: user.to_owned(),
         key: Some(key),
@@ -242,6 +243,7 @@ async fn agent_installs_keys_for_its_own_node_and_counts_them() {
     let installed = outcome(&mut client, "alice", key(1, 0)).await;
     assert_eq!(installed, v1::KeyOutcome::Installed);
     let elsewhere = v1::AddKeyRequest {
+        is_for_password_alone: false,
         node: "s2".to_owned(),
         user: "alice".to_owned(),
         key: Some(key(2, 0)),

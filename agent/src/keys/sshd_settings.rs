@@ -21,7 +21,7 @@ use runtime::files::{FileState, directory_of, file_state};
 
 use super::KeysMode;
 use super::requested::requested_files;
-pub(crate) use demands::Demands;
+pub(crate) use demands::{Demands, Withheld};
 pub(crate) use printed::Scope;
 use printed::{HELPER, KeySettings, OWN_FILE, can_be_named};
 use written::Written;
@@ -111,17 +111,19 @@ pub(crate) struct Revision {
     folder: Option<FileState>,
     /// The modules with which its PAM service asks for more than a password.
     factors: BTreeSet<String>,
-    /// Whether a right password reaches one of them.
-    asks_for_factor: bool,
+    /// Those of them that a right password reaches.
+    reached: BTreeSet<String>,
 }
 
 impl Revision {
     pub(crate) fn takes_password_alone(&self, settings: &SshdSettings) -> bool {
-        demands::takes_password_alone(settings, self.asks_for_factor)
+        // Local accounts do not reach SSSD's factor.
+        let asks_for_factor = self.reached.iter().any(|module| module != "pam_sss");
+        demands::takes_password_alone(settings, asks_for_factor)
     }
 
     pub(crate) fn demands(&self, settings: &SshdSettings) -> Demands {
-        Demands::of(settings, &self.text, &self.factors)
+        Demands::of(settings, &self.text, &self.factors, &self.reached)
     }
 
     pub(crate) fn read() -> Self {
@@ -133,10 +135,7 @@ impl Revision {
             text: written.all_text() + &saved.unwrap_or_default(),
             folder,
             factors: further_factors("sshd"),
-            // Local accounts do not reach SSSD's factor.
-            asks_for_factor: reached_factors("sshd")
-                .iter()
-                .any(|module| module != "pam_sss"),
+            reached: reached_factors("sshd"),
         }
     }
 }

@@ -126,10 +126,17 @@ impl AgentService {
             user,
             key,
             proof,
+            is_for_password_alone,
         } = request.into_inner();
         let user = self
             .checked_user(&caller, &node, &user, proof.as_ref())
             .await?;
+        if is_for_password_alone && let Some(why) = self.steps.against_password(&user).await {
+            tracing::warn!(%user, by = %caller.node, why, "a login with a password alone gets no temporary key");
+            return Ok(v1::AddKeyResponse {
+                key: KeyOutcome::Withheld.into(),
+            });
+        }
         let outcome = match KeyGrant::try_from(key.unwrap_or_default()) {
             Ok(grant) => {
                 let holder = Holder {

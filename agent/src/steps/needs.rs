@@ -83,6 +83,11 @@ impl Target {
 }
 
 impl Needs {
+    /// Returns whether a broker asks for temporary keys after a password alone.
+    pub(super) fn gives_keys_for_passwords(&self) -> bool {
+        self.factors.as_ref().is_some_and(BTreeSet::is_empty)
+    }
+
     /// Each step fails if no profile works, and warns if only some do. If no port is known, one of `ports_of_sshd` is
     /// enough. Blocks.
     pub(super) fn steps(&self, ports_of_sshd: &BTreeSet<u16>) -> Vec<StepResult> {

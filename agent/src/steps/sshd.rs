@@ -20,11 +20,11 @@ use tokio::time::{Instant, timeout};
 
 use super::limit::STEP_TIMEOUT;
 use super::needs::Needs;
-use super::user_files;
+use super::{account, user_files};
 use crate::config::Config;
 use crate::host;
 use crate::keys::requested::requested_files;
-use crate::keys::sshd_settings::{Demands, Revision, Scope};
+use crate::keys::sshd_settings::{Demands, Revision, Scope, Withheld};
 use crate::keys::{KeysMode, sshd_settings};
 pub(crate) use methods::Methods;
 use rules::Conditions;
@@ -129,7 +129,12 @@ impl Sshd {
             .factors
             .as_ref()
             .and_then(|of_brokers| known.demands.skipped(of_brokers));
-        let skipped = skipped.map(|text| Step::Keys.warning(Code::FactorSkipped, text));
+        let skipped = skipped.map(|mut text| {
+            if needs.gives_keys_for_passwords() && known.demands.withheld() == Withheld::Everybody {
+                text += "; so logins with a password get no temporary key";
+            }
+            Step::Keys.warning(Code::FactorSkipped, text)
+        });
         let lacking = known
             .demands
             .beyond_key()
@@ -139,6 +144,33 @@ impl Sshd {
             Step::Keys.warning(Code::KeysInsufficient, text)
         });
         skipped.into_iter().chain(lacking).collect()
+    }
+
+    /// Returns why this user gets no temporary key after a login with a password alone.
+    pub(super) async fn against_password(&self, user: &Username) -> Option<String> {
+        let known = self.known()?;
+        let mut withheld = known.demands.withheld();
+        if known.conditions_of_methods == Conditions::OfUser && !user.as_str().contains(',') {
+            // Waits, or a burst of logins would get around a `Match` block.
+            let _permit = self.asking.acquire().await;
+            if let Some(settings) = self.ask(Scope::User(user.as_str())).await {
+                withheld = known.written.demands(&settings).withheld();
+            }
+        }
+        match withheld {
+            Withheld::Nobody => None,
+            Withheld::Everybody => Some("sshd asks for a second factor".to_owned()),
+            Withheld::Admins => {
+                let account = account::look_up(user).await.0?;
+                let groups = host::ask(move || logins::group_names(&account)).await??;
+                let group = groups
+                    .iter()
+                    .find(|name| ADMIN_GROUPS.contains(&name.as_str()))?;
+                Some(format!(
+                    "sshd takes no passwords, and the user is in the group {group}"
+                ))
+            }
+        }
     }
 
     /// Returns a warning if clients outside can get around the brokers' second factor.
@@ -366,6 +398,8 @@ fn without_keys(settings: &SshdSettings) -> Option<StepResult> {
     Some(Step::Keys.warning(Code::KeysRefused, text))
 }
 
+/// The groups that have sudo on Debian, Enterprise Linux and Ubuntu.
+const ADMIN_GROUPS: [&str; 3] = ["sudo", "wheel", "admin"];
 const UNKNOWN: &str = "the settings of sshd depend on the connection, or only root can read them";
 /// An update of sshd can change its defaults.
 const MAX_AGE: Duration = Duration::from_secs(3600);

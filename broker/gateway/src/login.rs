@@ -1,6 +1,5 @@
 //! Login of xpra clients.
 
-
 use broker::access::acl::ClientPattern;
 use broker::access::groups::GroupsHandle;
 use broker::auth::decision::is_same;
@@ -8,12 +7,12 @@ use broker::auth::guard::Guard;
 use broker::auth::password::Passwords;
 use broker::auth::{Credentials, WhyDenied};
 use broker::config::{Config, GatewayLogin};
+use broker::net::ClientAddress;
 use broker::net::connection_limits::{ConnectionPermit, Processing};
 use broker::requests::Scripted;
 use broker::requests::request::Request;
 use broker::scripts::Scripts;
 use broker::telemetry::audit::{Audit, Field, Record};
-use broker::net::ClientAddress;
 use proto::{BrokerUser, Secret};
 use tracing::{error, warn};
 
@@ -153,7 +152,8 @@ impl Logins {
         let record =
             audit_record("authentication", name, address).with(Field::Mechanism, mechanism);
         self.audit.take(with_result(record, checked.as_ref().err()));
-        self.attempts.add(name, address.peer(), checked.as_ref().err());
+        self.attempts
+            .add(name, address.peer(), checked.as_ref().err());
         checked
     }
 
@@ -271,7 +271,9 @@ impl Logins {
         check: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {
         let limits = &self.config.auth.inifile.failures;
-        self.guard.check(limits, user, address.peer(), check).await?
+        self.guard
+            .check(limits, user, address.peer(), check)
+            .await?
     }
 
     /// Checks the password like the broker, and returns the user's sessions on X2Go servers.

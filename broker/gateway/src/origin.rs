@@ -1,6 +1,5 @@
 //! Where clients come from, and what their HTTP request contained.
 
-
 use broker::net::BasicLogin;
 use broker::net::ClientAddress;
 use http::{HeaderMap, Uri};

@@ -65,6 +65,12 @@ pub fn weaker_factors<'a>(own: &[PamFactor], other: &'a [PamFactor]) -> Vec<&'a 
     weaker.map(|factor| factor.module.as_str()).collect()
 }
 
+/// Returns whether a module of [`factors`] is known to ask for more than a password. Any other may be just another
+/// place for passwords, so it is no reason to refuse a login.
+pub fn is_known_factor(module: &str) -> bool {
+    KNOWN_FACTORS.contains(&module) || ["pam_radius_auth", "pam_sss"].contains(&module)
+}
+
 /// Returns whether the secrets of a factor certainly do not exist on this host.
 pub fn lacks_secrets(factor: &PamFactor) -> bool {
     !factor.secrets.is_empty() && matches!(Path::new(&factor.secrets).try_exists(), Ok(false))

@@ -33,6 +33,10 @@ pub(crate) fn print_client_settings(host: &Host, name: &str, config: &Config) ->
         text += &format!(
             "Browsers open {url}/ and get desktops on the servers that have x2gobroker-browser\n"
         );
+        if !config.autologin.may_skip_factors {
+            text += "A password alone opens no desktop where sshd asks for a second factor, nor an administrator's where sshd takes\n\
+                     only keys. To allow both, set keys-may-skip-factors = yes in [global]\n";
+        }
     }
     print(&format!("\n{text}\n"))
 }

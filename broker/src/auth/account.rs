@@ -95,7 +95,10 @@ impl AccountChecks {
     async fn ask(&self, question: &Question) -> Option<Standing> {
         let (user, client, how) = question;
         let asked_at = milliseconds(self.clock.since_epoch());
-        let answer = self.pam.check_account(user, Some(client.or_unspecified()), *how).await;
+        let answer = self
+            .pam
+            .check_account(user, Some(client.or_unspecified()), *how)
+            .await;
         let standing = match answer.map(|answer| (answer.verdict, answer.refusal)) {
             // An expired password does not close an account.
             Ok((PamVerdict::Granted | PamVerdict::PasswordExpired, _)) => Standing::Open,

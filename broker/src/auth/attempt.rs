@@ -1,6 +1,5 @@
 //! What is known about a request during its authentication.
 
-
 use proto::BrokerUser;
 
 use super::peer::LocalPeer;

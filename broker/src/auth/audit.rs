@@ -1,13 +1,12 @@
 //! Reports authentications: all of them to the audit log, and denials to the log.
 
-
 use proto::{BrokerUser, LoginClient};
 use tracing::{debug, info};
 
 use super::proof::{Credentials, WhyDenied};
 use crate::config::AuthConfig;
-use crate::telemetry::audit::{Access, Audit, Field, Record};
 use crate::net::ClientAddress;
+use crate::telemetry::audit::{Access, Audit, Field, Record};
 
 /// What decided an authentication.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +97,12 @@ fn log_denial(user: &str, client: ClientAddress, why: WhyDenied) {
 }
 
 impl Record {
-    pub(crate) fn of(kind: &str, site: &str, credentials: &Credentials, client: ClientAddress) -> Self {
+    pub(crate) fn of(
+        kind: &str,
+        site: &str,
+        credentials: &Credentials,
+        client: ClientAddress,
+    ) -> Self {
         Self::new(kind, site, client).of_user(credentials)
     }
 

@@ -40,6 +40,18 @@ pub(super) struct Issued {
     pub(super) proof: Option<v1::LoginProof>,
 }
 
+impl Issued {
+    /// The proof has been verified, or comes from the authservice.
+    pub(super) fn is_sign_on(&self) -> bool {
+        let claims =
+            |proof: &v1::LoginProof| LoginProof::read(&proof.token, |_message, _signature| true);
+        self.proof
+            .as_ref()
+            .and_then(claims)
+            .is_some_and(|claims| claims.login.is_sign_on)
+    }
+}
+
 impl AuthIds {
     pub(super) fn new(
         identity: IdentityWatch,

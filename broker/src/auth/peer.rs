@@ -29,7 +29,10 @@ pub struct LocalPeer {
 
 impl<A: Into<ClientAddress>> From<A> for Source {
     fn from(client: A) -> Self {
-        Self { client: client.into(), peer: None }
+        Self {
+            client: client.into(),
+            peer: None,
+        }
     }
 }
 

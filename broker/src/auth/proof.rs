@@ -1,6 +1,5 @@
 //! Credentials of clients, and the results of checking them.
 
-
 use proto::logins::Login;
 #[cfg(test)]
 use proto::logins::LoginRules;
@@ -31,6 +30,8 @@ pub struct Credentials {
 pub struct Authenticated {
     pub(super) login: Option<Login>,
     pub(super) client: ClientAddress,
+    /// Whether an OpenID provider or this host's sshd has checked the user, by means that the broker does not see.
+    pub(crate) is_delegated: bool,
 }
 
 /// The result of a successful authentication.
@@ -194,6 +195,7 @@ impl Authenticated {
         Self {
             login,
             client: ClientAddress::Known([10, 77, 0, 20].into()),
+            is_delegated: false,
         }
     }
 }

@@ -13,12 +13,15 @@ use super::issue;
 use super::pam::PamError;
 use super::proof::{Credentials, Terms};
 use crate::config::AuthConfig;
-use crate::telemetry::audit::{Access, Field, Record};
 use crate::net::ClientAddress;
+use crate::telemetry::audit::{Access, Field, Record};
 
 impl Authenticator {
     /// Returns where a sign-on begins. The error says why none can.
-    pub(crate) async fn begin_sign_on(&self, client: ClientAddress) -> Result<SignOnAnswer, SignOnAnswer> {
+    pub(crate) async fn begin_sign_on(
+        &self,
+        client: ClientAddress,
+    ) -> Result<SignOnAnswer, SignOnAnswer> {
         let pam = self.parts.passwords.pam.clone();
         let describe = async move { pam.describe_sign_on().await };
         let described = self.within_limits(client, describe).await?;
@@ -46,7 +49,10 @@ impl Authenticator {
             let result = authenticator.redeem(&config, callback, client).await;
             authenticator.report_sign_on(client, result.as_ref());
             if result.is_ok() {
-                authenticator.parts.sign_on_limits.note_success(client.peer());
+                authenticator
+                    .parts
+                    .sign_on_limits
+                    .note_success(client.peer());
             } else {
                 sleep(REFUSAL_DELAY).await;
             }

@@ -17,6 +17,8 @@ pub(crate) enum NoKey {
     NoPair,
     /// The agent of this server or SSH proxy did not install the key.
     NotInstalled(String),
+    /// The sshd of this server or SSH proxy asks for more than the user has given.
+    Withheld(String),
     /// The server or the SSH proxy has no agent that installs keys.
     NoAgent,
 }
@@ -27,7 +29,7 @@ impl NoKey {
         let [no_pair, not_installed, no_agent] = NO_KEY_REASONS;
         match self {
             Self::NoPair => no_pair,
-            Self::NotInstalled(_) => not_installed,
+            Self::NotInstalled(_) | Self::Withheld(_) => not_installed,
             Self::NoAgent => no_agent,
         }
     }
@@ -41,6 +43,7 @@ pub struct MissingKeys(Arc<Mutex<State>>);
 struct State {
     without_pair: Option<Series>,
     not_installed: Option<Series>,
+    withheld: Option<Series>,
 }
 
 /// Logins that got no key for the same reason. A series ends after a time without such a login.
@@ -62,6 +65,11 @@ impl MissingKeys {
                 let latest = format!("{user} on {server}");
                 (&mut state.not_installed, latest, FAILURE_KEPT)
             }
+            NoKey::Withheld(server) => (
+                &mut state.withheld,
+                format!("{user} on {server}"),
+                FAILURE_KEPT,
+            ),
             // Either the profile is meant that way, or `doctor` reports the agent.
             NoKey::NoAgent => return,
         };
@@ -81,6 +89,11 @@ impl MissingKeys {
         [
             (&state.without_pair, Code::KeysTooSlow, shortage),
             (&state.not_installed, Code::KeysNotInstalled, failure),
+            (
+                &state.withheld,
+                Code::FactorSkipped,
+                "sshd there takes no password alone from this user",
+            ),
         ]
         .into_iter()
         .filter_map(|(series, code, why)| {

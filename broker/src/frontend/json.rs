@@ -107,7 +107,7 @@ fn profile(listed: &Listed<'_>, user: &str) -> Value {
 /// server: python-x2go itself looks for sessions on the named server.
 fn selected_session(selected: &Selected) -> Value {
     let key = match &selected.key {
-        GivenKey::Nothing | GivenKey::OfBrowser(_) => None,
+        GivenKey::Nothing | GivenKey::Withheld | GivenKey::OfBrowser(_) => None,
         GivenKey::OfClient => Some(("authentication_pubkey", "ACCEPTED".to_owned())),
         GivenKey::Private(key) => Some(("key", key.expose().to_owned())),
     };

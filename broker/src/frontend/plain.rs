@@ -116,7 +116,7 @@ fn select_session(authid: Option<&str>, selected: &Selected) -> String {
         NewSession::Refused => unavailable(authid, NO_SERVER, server.port),
     };
     match key {
-        GivenKey::Nothing | GivenKey::OfClient | GivenKey::OfBrowser(_) => {}
+        GivenKey::Nothing | GivenKey::Withheld | GivenKey::OfClient | GivenKey::OfBrowser(_) => {}
         GivenKey::Private(key) => answer.push_str(key.expose()),
     }
     // Only the first line has a label: X2Go Client parses the following lines as further

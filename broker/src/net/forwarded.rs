@@ -48,7 +48,11 @@ impl TrustedProxies {
     /// Returns the client of a request that came from `peer`. Fails if `peer` is a trusted proxy and its
     /// header can't be parsed: falling back to the proxy's own address would give its rights to every
     /// client behind it.
-    pub fn client(&self, peer: IpAddr, headers: &HeaderMap) -> Result<ClientAddress, ForwardedError> {
+    pub fn client(
+        &self,
+        peer: IpAddr,
+        headers: &HeaderMap,
+    ) -> Result<ClientAddress, ForwardedError> {
         if self.contains(peer) {
             return self.client_of_trusted(peer, headers);
         }
@@ -64,7 +68,8 @@ impl TrustedProxies {
     ) -> Result<ClientAddress, ForwardedError> {
         let mut client = None;
         for value in headers.get_all(self.header.name()).iter().rev() {
-            let untrusted = |client: Option<IpAddr>| client.filter(|&address| !self.contains(address));
+            let untrusted =
+                |client: Option<IpAddr>| client.filter(|&address| !self.contains(address));
             if let Some(proxy) = untrusted(client) {
                 return Ok(ClientAddress::Behind(proxy));
             }
@@ -77,7 +82,10 @@ impl TrustedProxies {
                 client = Some(self.header.address(item.trim()).ok_or(ForwardedError)?);
             }
         }
-        Ok(client.map_or_else(|| ClientAddress::Known(peer).unless_forwarded(headers), ClientAddress::Known))
+        Ok(client.map_or_else(
+            || ClientAddress::Known(peer).unless_forwarded(headers),
+            ClientAddress::Known,
+        ))
     }
 }
 
@@ -92,7 +100,14 @@ impl ClientAddress {
     }
 }
 
-const PROXY_HEADERS: [&str; 6] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
+const PROXY_HEADERS: [&str; 6] = [
+    "forwarded",
+    "via",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-proto",
+    "x-real-ip",
+];
 
 impl ForwardedHeader {
     fn name(self) -> HeaderName {
@@ -199,7 +214,12 @@ mod tests {
     fn header_counts_only_from_a_trusted_proxy() {
         use ForwardedHeader::XForwardedFor;
         let headers = [(XFF, "10.9.9.9")];
-        check(XForwardedFor, "192.0.2.7", &headers, Some("behind 192.0.2.7"));
+        check(
+            XForwardedFor,
+            "192.0.2.7",
+            &headers,
+            Some("behind 192.0.2.7"),
+        );
         check(XForwardedFor, "192.0.2.7", &[], Some("192.0.2.7"));
         check(XForwardedFor, "127.0.0.1", &headers, Some("10.9.9.9"));
         check(XForwardedFor, "10.1.2.3", &headers, Some("10.9.9.9"));
@@ -209,9 +229,25 @@ mod tests {
     #[test]
     fn proxy_that_names_no_client_does_not_lend_its_address() {
         use ForwardedHeader::XForwardedFor;
-        for name in ["forwarded", "via", "x-real-ip", "x-forwarded-proto", "x-forwarded-host"] {
-            check(XForwardedFor, "192.0.2.7", &[(name, "")], Some("behind 192.0.2.7"));
-            check(XForwardedFor, "10.1.2.3", &[(name, "x")], Some("behind 10.1.2.3"));
+        for name in [
+            "forwarded",
+            "via",
+            "x-real-ip",
+            "x-forwarded-proto",
+            "x-forwarded-host",
+        ] {
+            check(
+                XForwardedFor,
+                "192.0.2.7",
+                &[(name, "")],
+                Some("behind 192.0.2.7"),
+            );
+            check(
+                XForwardedFor,
+                "10.1.2.3",
+                &[(name, "x")],
+                Some("behind 10.1.2.3"),
+            );
             let with_client = [(name, "x"), (XFF, "192.0.2.7")];
             check(XForwardedFor, "10.1.2.3", &with_client, Some("192.0.2.7"));
         }
@@ -228,7 +264,12 @@ mod tests {
         let split = [(XFF, "10.0.0.1, 192.0.2.7"), (XFF, "10.1.0.2")];
         check(XForwardedFor, "127.0.0.1", &split, Some("behind 192.0.2.7"));
         let unclosed = [(XFF, "\""), (XFF, "192.0.2.7")];
-        check(XForwardedFor, "127.0.0.1", &unclosed, Some("behind 192.0.2.7"));
+        check(
+            XForwardedFor,
+            "127.0.0.1",
+            &unclosed,
+            Some("behind 192.0.2.7"),
+        );
         let only_proxies = [(XFF, "10.1.0.9, 10.1.0.2")];
         check(XForwardedFor, "127.0.0.1", &only_proxies, Some("10.1.0.9"));
         let with_ports = [(XFF, "[2001:db8::7]:4711, 10.1.0.2:80")];
@@ -242,10 +283,7 @@ mod tests {
         check(XForwardedFor, "127.0.0.1", &both, Some("192.0.2.7"));
         check(Forwarded, "127.0.0.1", &both, Some("10.9.9.9"));
         // RFC 7239, section 4
-        let quoted = [(
-            "forwarded",
-            "For=\"[2001:db8:cafe::17]:4711\";proto=https",
-        )];
+        let quoted = [("forwarded", "For=\"[2001:db8:cafe::17]:4711\";proto=https")];
         check(Forwarded, "127.0.0.1", &quoted, Some("2001:db8:cafe::17"));
     }
 

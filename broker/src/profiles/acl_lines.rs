@@ -32,7 +32,10 @@ impl AclLines {
             Reason::Open => return "the profile is open to all users".to_owned(),
             Reason::ClientDenied => (&[clients_deny], "the client is denied by"),
             Reason::ClientNotListed => (&[clients_allow], "the client is not in"),
-            Reason::ClientUnknown => (&[clients_allow, clients_deny], "the client's address is unknown, as behind a proxy that is not in trusted-proxies, and is needed for"),
+            Reason::ClientUnknown => (
+                &[clients_allow, clients_deny],
+                "the client's address is unknown, as behind a proxy that is not in trusted-proxies, and is needed for",
+            ),
             Reason::UserAllowed => (&[users_allow], "allowed by"),
             Reason::UserDenied => (&[users_deny], "denied by"),
             Reason::GroupAllowed => (&[groups_allow], "allowed by"),

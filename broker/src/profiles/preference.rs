@@ -48,7 +48,8 @@ impl Preference {
     }
 
     pub(crate) fn applies_to(&self, client: Option<IpAddr>) -> bool {
-        let contains_client = |network: &ClientPattern| client.is_some_and(|client| network.contains(client));
+        let contains_client =
+            |network: &ClientPattern| client.is_some_and(|client| network.contains(client));
         self.network.as_ref().is_none_or(contains_client)
     }
 

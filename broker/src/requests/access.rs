@@ -13,8 +13,8 @@ use crate::access::names::Matching;
 use crate::config::Mechanism;
 use crate::live_config::Backend;
 use crate::live_config::client_names::ClientNamesWatch;
-use crate::profiles::SessionProfile;
 use crate::net::ClientAddress;
+use crate::profiles::SessionProfile;
 
 /// Sources of the data that ACLs depend on.
 #[derive(Clone, Debug)]

@@ -1,16 +1,14 @@
 //! Audit records of decisions on requests.
 
-
 use proto::LoginClient;
 use tokio::time::Instant;
 
 use super::reply::{Answer, Reply};
 use super::request::{Request, Task};
-use super::selected::GivenKey;
 use crate::auth::WhyDenied;
+use crate::net::ClientAddress;
 use crate::telemetry::audit::{Access, Audit, Field, Record};
 use crate::telemetry::metrics::RequestMetrics;
-use crate::net::ClientAddress;
 
 /// A decision in progress. It writes exactly one record, even if the client disconnects early.
 #[derive(Debug)]
@@ -145,7 +143,7 @@ fn with_answer(record: Record, answer: &Answer<'_>) -> Record {
             record
                 .with(Field::Answer, "server")
                 .with(Field::Server, selected.server.to_string())
-                .with(Field::KeyGiven, selected.key != GivenKey::Nothing)
+                .with(Field::KeyGiven, selected.key.is_installed())
                 .with(Field::Sessions, sessions)
         }
         Answer::NoSuchProfile => record

@@ -14,9 +14,9 @@ use tonic::{Request, Response, Status};
 use super::Broker;
 use crate::farm::xpra_sessions::xpra_sessions;
 use crate::farm::{authorise, check_started};
+use crate::net::ClientAddress;
 use crate::process::Phase;
 use crate::telemetry::audit::{Access, Attempt};
-use crate::net::ClientAddress;
 
 /// Answers agents and gateways.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl Farm for FarmService {
         self.broker.authenticator.audit().add_attempt(Attempt {
             user: username(&user)?.to_string(),
             client: client.to_canonical(),
- is_behind: false,
+            is_behind: false,
             client_kind: Some(LoginClient::Xpra),
             access: refusal.map_or(Access::LoggedIn, |why| {
                 Access::Refused(proto::reason_line(&why))

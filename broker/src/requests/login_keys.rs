@@ -14,7 +14,7 @@ use super::selected::{GivenKey, NewSession, Selected, SelectedAgent};
 use super::services::FarmServices;
 use crate::auth::{Authenticated, Granted};
 use crate::autologin::{KeyPair, NoKey, Plan};
-use crate::config::KeyType;
+use crate::config::{KeyType, Mechanism};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::legacy_agents::{self, LegacyAgent};
@@ -80,7 +80,19 @@ pub(super) async fn give_key(
         return GivenKey::Nothing;
     };
     let view = services.feed.view();
-    let proof = login.proof.as_ref();
+    let login_for_key = KeyLogin {
+        user,
+        proof: login.proof.as_ref(),
+        is_password_alone: is_password_alone(services, backend, &login.who),
+    };
+    let without_key = |why: NoKey| {
+        services.requests.login_without_key(why.label());
+        services.missing_keys.add(user, &why, Instant::now());
+        match why {
+            NoKey::Withheld(_) => GivenKey::Withheld,
+            _ => GivenKey::Nothing,
+        }
+    };
     if let Some(keys) = request.browser_keys.clone() {
         let Some(agent @ SelectedAgent::Mesh(node)) = &selected.agent else {
             return GivenKey::Nothing;
@@ -94,16 +106,14 @@ pub(super) async fn give_key(
             .and_then(|server| server.browser_sshd.as_ref().ok());
         let kind = sshd.and_then(|sshd| sshd.login_key).unwrap_or_default();
         let grant = Plan::grant_for_browser(profile, &backend.autologin, keys.take(kind));
-        let installed = install_key(services, &view, agent, user, grant, proof).await;
-        return installed.map_or(GivenKey::Nothing, |()| GivenKey::OfBrowser(kind));
+        return match install_key(services, &view, agent, login_for_key, grant).await {
+            Ok(()) => GivenKey::OfBrowser(kind),
+            Err(why @ NoKey::Withheld(_)) => without_key(why),
+            Err(_logged) => GivenKey::Nothing,
+        };
     }
     let Some(plan) = plan_of(profile, backend) else {
         return GivenKey::Nothing;
-    };
-    let without_key = |why: NoKey| {
-        services.requests.login_without_key(why.label());
-        services.missing_keys.add(user, &why, Instant::now());
-        GivenKey::Nothing
     };
     let mode = profile.query_mode.unwrap_or(backend.query_mode);
     let installs = |host: &ProfileHost| installs_keys(mode, host, &view, services.warm_up);
@@ -139,11 +149,11 @@ pub(super) async fn give_key(
         life,
         ..plan.grant(key.clone(), client)
     };
-    let on_server = install_key(services, &view, agent, user, grant.clone(), proof);
+    let on_server = install_key(services, &view, agent, login_for_key, grant.clone());
     // Without this key, the user still resumes a session without a password.
     let for_new_session = async {
         if let NewSession::On(_, agent) = &selected.new_session {
-            let _logged = install_key(services, &view, agent, user, grant, proof).await;
+            let _logged = install_key(services, &view, agent, login_for_key, grant).await;
         }
     };
     // Fails only if the client needs the key to log in to the proxy.
@@ -166,11 +176,27 @@ pub(super) async fn give_key(
             life,
             ..plan.proxy_grant(key, client)
         };
-        let installed = install_key(services, &view, &agent, user, grant, proof).await;
+        let installed = install_key(services, &view, &agent, login_for_key, grant).await;
         if proxy.same_key { installed } else { Ok(()) }
     };
     let (on_server, on_proxy, ()) = tokio::join!(on_server, on_proxy, for_new_session);
     on_server.and(on_proxy).map_or_else(without_key, |()| given)
+}
+
+/// The login for which agents install a key.
+#[derive(Clone, Copy)]
+struct KeyLogin<'a> {
+    user: &'a Username,
+    proof: Option<&'a LoginProof>,
+    is_password_alone: bool,
+}
+
+/// Returns whether agents must withhold the key if their sshd asks for more than a password.
+fn is_password_alone(services: &FarmServices, backend: &Backend, who: &Authenticated) -> bool {
+    let auth = &backend.auth;
+    let uses_pam = auth.mechanism == Mechanism::Pam && auth.require_password;
+    let has_factor = uses_pam && !services.peers.own_logins().factors.is_empty();
+    !(has_factor || who.is_delegated || backend.autologin.may_skip_factors)
 }
 
 /// The key pair that a client gets.
@@ -225,17 +251,21 @@ async fn install_key(
     services: &FarmServices,
     view: &FarmView,
     agent: &SelectedAgent,
-    user: &Username,
+    login: KeyLogin<'_>,
     grant: KeyGrant,
-    proof: Option<&LoginProof>,
 ) -> Result<(), NoKey> {
+    let KeyLogin {
+        user,
+        proof,
+        is_password_alone,
+    } = login;
     let outcome = match agent {
         SelectedAgent::Legacy(agent) => {
             let agents = &services.legacy_agents;
             Ok(legacy_agents::install_key(agents, agent, user, grant).await)
         }
         SelectedAgent::Mesh(node) => match view.link(node) {
-            Some(link) => link.add_key(user, grant, proof).await,
+            Some(link) => link.add_key(user, grant, proof, is_password_alone).await,
             None => Ok(KeyOutcome::Failed),
         },
     };
@@ -243,6 +273,10 @@ async fn install_key(
         Ok(KeyOutcome::Installed) => {
             debug!(%user, node = %agent, "installed a temporary key");
             return Ok(());
+        }
+        Ok(KeyOutcome::Withheld) => {
+            warn!(%user, node = %agent, "no key: sshd there takes no password alone from this user; ask for a second factor at the brokers, or set keys-may-skip-factors = yes");
+            return Err(NoKey::Withheld(agent.to_string()));
         }
         Ok(outcome) => {
             warn!(%user, node = %agent, ?outcome, "no key; the user types their password");

@@ -7,8 +7,8 @@ use proto::{BrokerUser, SessionProfileId};
 use super::Broker;
 use super::access::Access;
 use crate::live_config::{Backend, Settings};
-use crate::profiles::SessionProfile;
 use crate::net::ClientAddress;
+use crate::profiles::SessionProfile;
 
 /// The servers on which a user may reach sessions: those of the user's profiles, and those that are in no profile.
 #[derive(Debug)]

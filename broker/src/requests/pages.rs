@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::screen::{ByKeyType, LoginKeyType};
+use proto::screen::ByKeyType;
 use proto::v1::{LoginProof, SignOnAnswer, SignOnCallback};
 use proto::{BrokerUser, NodeId, PublicKey, Secret, SessionRecord, Text, Username, text};
 use tracing::{info, warn};
@@ -18,9 +18,9 @@ use crate::auth::{Authenticated, Credentials, Granted, ServerGuesses, Terms, Why
 use crate::config::{AuthConfig, Mechanism};
 use crate::farm::names::ServerAddress;
 use crate::live_config::{Backend, Settings};
+use crate::net::ClientAddress;
 use crate::profiles::BrowserOptions;
 use crate::telemetry::audit::{Field, Record};
-use crate::net::ClientAddress;
 
 /// The way into one page.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ pub struct Desktop {
     pub resume: Option<SessionRecord>,
     pub options: BrowserOptions,
     /// The broker's key that the server has installed.
-    pub key: Option<LoginKeyType>,
+    pub key: GivenKey,
     pub proof: Option<LoginProof>,
 }
 
@@ -192,7 +192,10 @@ impl PageGate {
     }
 
     /// Returns where a single sign-on begins.
-    pub(crate) async fn begin_sign_on(&self, client: ClientAddress) -> Result<SignOnAnswer, SignOnAnswer> {
+    pub(crate) async fn begin_sign_on(
+        &self,
+        client: ClientAddress,
+    ) -> Result<SignOnAnswer, SignOnAnswer> {
         self.auth_for_sign_on()?;
         self.broker.authenticator.begin_sign_on(client).await
     }
@@ -304,10 +307,7 @@ impl PageGate {
             server: selected.server,
             resume: selected.resume.into_iter().next(),
             options: *options,
-            key: match selected.key {
-                GivenKey::OfBrowser(kind) => Some(kind),
-                _ => None,
-            },
+            key: selected.key,
             proof: reply.proof,
         })
     }

@@ -1,12 +1,11 @@
 //! Runs the operator's hook scripts at each stage of a request.
 
-
 use super::request::Request;
 use super::selected::{NewSession, Selected};
 use crate::auth::WhyDenied;
+use crate::net::ClientAddress;
 use crate::profiles::SessionProfile;
 use crate::scripts::{Facts, Refused, Scripts, ScriptsConfig, Stage};
-use crate::net::ClientAddress;
 
 /// The scripts of one broker, for one request.
 #[derive(Clone, Copy, Debug)]

@@ -56,12 +56,20 @@ pub enum GivenKey {
     /// No key: the user enters a password.
     #[default]
     Nothing,
+    /// No key, because sshd asks for more than the user has given.
+    Withheld,
     /// The client's own key was installed.
     OfClient,
     /// The broker's key of this type was installed, for a browser.
     OfBrowser(proto::screen::LoginKeyType),
     /// The private key of a pair generated for this login.
     Private(Secret),
+}
+
+impl GivenKey {
+    pub fn is_installed(&self) -> bool {
+        !matches!(self, Self::Nothing | Self::Withheld)
+    }
 }
 
 impl Selected {

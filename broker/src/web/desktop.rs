@@ -22,9 +22,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::net::ClientAddress;
 use crate::requests::{Desktop, NoDesktop};
 use crate::web::common::{BrowserSocket, ServerMessage};
-use crate::net::ClientAddress;
 pub use crate::web::common::{Language, OtherSession};
 use ending::{EndReason, ServerFailure};
 pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
@@ -53,7 +53,9 @@ impl<G: DesktopGate> DesktopServices<G> {
     ) -> Result<!, EndReason> {
         let client = request.client;
         browser
-            .send(ServerMessage::Address { address: client.peer() })
+            .send(ServerMessage::Address {
+                address: client.peer(),
+            })
             .await?;
         request.credentials.as_ref().ok_or(NoDesktop::LoggedOut)?;
         let (mut opening, selected) = Opening::begin(self, browser, request).await?;

@@ -32,9 +32,9 @@ use http::{HeaderMap, StatusCode, Uri, header};
 use proto::Text;
 
 use crate::config::FrontendConfig;
-use crate::frontend::https::{failure};
-use crate::web::common::{Language, STYLE, is_from_other_site, login_scripts, protect};
+use crate::frontend::https::failure;
 use crate::net::ClientAddress;
+use crate::web::common::{Language, STYLE, is_from_other_site, login_scripts, protect};
 pub use login::credentials_in;
 use state::PageState;
 pub use state::UserPage;

@@ -1,9 +1,9 @@
 //! The page of a desktop carries the prompts of sshd, and operators learn where keys get around them.
 
-use tests::lab::SERVICE;
+use tests::lab::{CLIENT_HOST, Lab, SERVICE};
 use tests::wait::{Progress, wait_until};
 
-use super::{PUSH_SECONDS, Phone, enrol, from_manual, start_duo};
+use super::{PUSH_SECONDS, Phone, ask_for_codes, enrol, from_manual, start_duo};
 use crate::browser_desktop::tab::Tab;
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, up_with};
@@ -15,6 +15,77 @@ use crate::site::{AGENT_CONFIG, BROKER, CONFIG, LabSite};
 fn desktop_page_asks_for_codes_pushes_and_the_password_for_kerberos() {
     let site = up();
     log_in(&site, &User::with_chromium(&site.lab));
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn password_alone_gets_no_key_that_sshd_would_refuse() {
+    let site = &up_with(1, PROFILES, |_| {});
+    let open = |user| Tab::open(&site.lab, BROKER, user, "profile=office");
+    let refused = "s1 does not let your account in with a password alone";
+    let gets_key = |user: &str| {
+        let form = format!("task=selectsession&sid=office&user={user}&password=pw-{user}");
+        site.script(BROKER, &format!("curl -sS -d '{form}' broker1:8080/plain/"))
+            .contains("PRIVATE KEY")
+    };
+    let wait_for_key = |user| wait_until(|| Progress::when(gets_key(user), String::new));
+
+    site.script(
+        SERVER,
+        "groupadd --force wheel; usermod --append --groups wheel alice",
+    );
+    let only_keys = "PasswordAuthentication no\nKbdInteractiveAuthentication no";
+    for settings in [
+        only_keys.to_owned(),
+        format!("PasswordAuthentication yes\nMatch Group wheel\n{only_keys}"),
+    ] {
+        set_sshd(site, "PasswordAuthentication yes", "");
+        wait_for_key("alice");
+        set_sshd(site, &settings, "");
+        wait_for_ctl(
+            site,
+            "check-login alice 2>&1",
+            "is in the group wheel",
+            true,
+        );
+        assert!(!gets_key("alice") && gets_key("bob"), "{settings}");
+    }
+    open("alice").wait_for(refused);
+
+    set_sshd(
+        site,
+        "KbdInteractiveAuthentication yes",
+        "auth required pam_duo.so",
+    );
+    wait_for_ctl(
+        site,
+        "doctor 2>&1",
+        "logins with a password get no temporary key",
+        true,
+    );
+    assert!(!gets_key("bob"));
+    open("bob").wait_for(refused);
+
+    let consent = "sed -i 's/^.global.$/&\\nkeys-may-skip-factors = yes/'";
+    site.script(BROKER, &format!("{consent} {CONFIG}"));
+    wait_for_key("bob");
+    site.script(BROKER, &format!("sed -i /keys-may-skip-factors/d {CONFIG}"));
+    wait_until(|| Progress::when(!gets_key("bob"), String::new));
+
+    ask_for_codes(site, BROKER);
+    wait_for_key("alice");
+    // The recipe counts this host as inside, so a client that only claims to be there must give a code.
+    for (from, header) in [
+        (CLIENT_HOST, Lab::address(BROKER).to_string()),
+        (BROKER, "192.0.2.7".to_owned()),
+    ] {
+        let form = "task=listsessions&user=alice&password=pw-alice";
+        let said = site.script(
+            from,
+            &format!("curl -sS -H 'X-Forwarded-For: {header}' -d '{form}' broker1:8080/plain/"),
+        );
+        assert!(said.contains("Access denied"), "{from}: {said}");
+    }
 }
 
 #[test]

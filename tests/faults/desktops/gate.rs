@@ -7,6 +7,7 @@ use broker::farm::routes::Routes;
 use broker::farm::view::FarmView;
 use broker::net::ClientAddress;
 use broker::profiles::{BrowserLogin, BrowserOptions};
+use broker::requests::GivenKey;
 use broker::requests::{Cause, Desktop, NoDesktop, SelectedAgent};
 use broker::web::desktop::{DesktopGate, DesktopRequest, OtherSession, PromptOutcome};
 use proto::screen::{ByKeyType, Clipboard, Files, LoginKeyType};
@@ -64,7 +65,10 @@ impl DesktopGate for &Scene<'_> {
                 files: Files::default(),
                 login,
             },
-            key: (login != BrowserLogin::Password).then_some(LoginKeyType::Ed25519),
+            key: match login {
+                BrowserLogin::Password => GivenKey::Nothing,
+                _ => GivenKey::OfBrowser(LoginKeyType::Ed25519),
+            },
             proof: None,
         })
     }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use logins::pam_stack::is_known_factor;
 use proto::sshd::{SshdSettings, value_of};
 
 #[derive(Debug)]
@@ -14,11 +15,31 @@ pub(crate) struct Demands {
     methods: Option<String>,
     /// Whether a key is enough from some hosts, which may be the brokers.
     has_exception: bool,
+    /// Whether a right password reaches one of `factors` that certainly is a second factor.
+    has_known_factor: bool,
+    /// Whether sshd takes keys, and no password without them.
+    needs_key: bool,
+}
+
+/// Who gets no temporary key after a login with a password alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Withheld {
+    Nobody,
+    /// sshd takes no passwords, so theirs are meant for sudo. Other users often have no key of their own.
+    Admins,
+    /// sshd asks for a second factor.
+    Everybody,
 }
 
 impl Demands {
-    /// `written` is the content of sshd's files, and `factors` those of its PAM service.
-    pub(crate) fn of(settings: &SshdSettings, written: &str, factors: &BTreeSet<String>) -> Self {
+    /// `written` is the content of sshd's files, `factors` those of its PAM service, and `reached` the ones that follow a
+    /// right password.
+    pub(crate) fn of(
+        settings: &SshdSettings,
+        written: &str,
+        factors: &BTreeSet<String>,
+        reached: &BTreeSet<String>,
+    ) -> Self {
         let is_on = |keyword| settings.is_on(keyword);
         let has_keys = is_on("PubkeyAuthentication");
         let uses_pam = is_on("UsePAM") && WITH_PAM.into_iter().any(is_on);
@@ -30,6 +51,21 @@ impl Demands {
             factors: factors.cloned().collect(),
             methods: methods.map(str::to_owned),
             has_exception: has_exception(written),
+            has_known_factor: has_keys
+                && uses_pam
+                && reached.iter().any(|module| is_known_factor(module)),
+            needs_key: has_keys && !takes_password_alone(settings, false),
+        }
+    }
+
+    pub(crate) fn withheld(&self) -> Withheld {
+        let is_certain = self.has_known_factor || self.factors.is_empty();
+        if is_certain && self.skipped(&BTreeSet::new()).is_some() {
+            Withheld::Everybody
+        } else if self.needs_key && self.beyond_key().is_none() {
+            Withheld::Admins
+        } else {
+            Withheld::Nobody
         }
     }
 
@@ -39,7 +75,7 @@ impl Demands {
             let methods = self.methods.as_ref().filter(|_| of_brokers.is_empty())?;
             let needs_key = methods.split(' ').all(|list| list.contains("publickey"));
             return needs_key.then(|| {
-                format!("sshd has \"{METHODS} {methods}\", but a password is enough to get a temporary key")
+                format!("sshd has \"{METHODS} {methods}\", but brokers ask only for a password")
             });
         }
         let missing = Vec::from_iter(self.factors.difference(of_brokers).map(String::as_str));
@@ -107,7 +143,44 @@ const WITH_PAM: [&str; 3] = [
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{Demands, SshdSettings, takes_password_alone};
+    use super::{Demands, SshdSettings, Withheld, takes_password_alone};
+
+    #[test]
+    fn password_alone_gets_no_key_where_sshd_certainly_asks_for_more() {
+        use Withheld::{Admins, Everybody, Nobody};
+        let both = "publickey,keyboard-interactive";
+        let for_brokers = "Match Address 10.0.0.1\n  AuthenticationMethods publickey";
+        for (passwords, methods, written, module, is_reached, expected) in [
+            ("yes", "any", "", "", false, Nobody),
+            ("yes", "any", "", "pam_duo", true, Everybody),
+            ("yes", "any", "", "pam_radius_auth", true, Everybody),
+            ("yes", "any", "", "pam_duo", false, Nobody),
+            ("yes", "any", "", "pam_exec", true, Nobody),
+            ("no", "any", "", "", false, Admins),
+            ("no", "any", "", "pam_duo", true, Admins),
+            ("yes", "publickey", "", "", false, Admins),
+            // sshd still asks for the code.
+            ("yes", both, "", "pam_duo", true, Nobody),
+            ("yes", both, for_brokers, "pam_duo", true, Everybody),
+            ("yes", both, for_brokers, "pam_exec", true, Admins),
+            ("yes", "publickey,password", "", "", false, Everybody),
+        ] {
+            let printed = format!(
+                "usepam yes\npubkeyauthentication yes\npasswordauthentication {passwords}\nkbdinteractiveauthentication {passwords}\nauthenticationmethods {methods}\n"
+            );
+            let factors = BTreeSet::from_iter(module.split_terminator(' ').map(str::to_owned));
+            let reached = factors.iter().filter(|_| is_reached).cloned().collect();
+            let demands = Demands::of(&SshdSettings::parse(&printed), written, &factors, &reached);
+            assert_eq!(demands.withheld(), expected, "{printed}{written} {module}");
+        }
+        let unknown = Demands::of(
+            &SshdSettings::default(),
+            "",
+            &BTreeSet::new(),
+            &BTreeSet::new(),
+        );
+        assert_eq!(unknown.withheld(), Nobody);
+    }
 
     #[test]
     fn password_is_enough_if_one_list_of_methods_needs_nothing_else() {
@@ -155,7 +228,12 @@ mod tests {
             let printed = format!(
                 "usepam yes\npubkeyauthentication yes\nkbdinteractiveauthentication yes\nauthenticationmethods {methods}\n"
             );
-            let demands = Demands::of(&SshdSettings::parse(&printed), written, &set(of_sshd));
+            let demands = Demands::of(
+                &SshdSettings::parse(&printed),
+                written,
+                &set(of_sshd),
+                &set(of_sshd),
+            );
             let found = [demands.skipped(&set(of_brokers)), demands.beyond_key()];
             assert_eq!(
                 found.map(|it| it.is_some()),

@@ -139,7 +139,7 @@ fn note_on_factors(settings: &SshdSettings) -> Option<String> {
         .skipped(&reached_factors("x2gobroker"))?;
     let remedy = Problem::new(Code::FactorSkipped, "").remedy;
     Some(format!(
-        "Note: {text}. Once keys are in use, x2gobrokerctl doctor checks the brokers. If it warns, {remedy}\n"
+        "Note: {text}. Logins with a password alone get no temporary key here. If x2gobrokerctl doctor reports that, {remedy}\n"
     ))
 }
 

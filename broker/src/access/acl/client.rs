@@ -151,7 +151,11 @@ impl List for ClientList {
 }
 
 /// Whether a list means a client.
-pub(super) fn matches(list: &[ClientPattern], client: Option<IpAddr>, names: &ClientNames) -> Match {
+pub(super) fn matches(
+    list: &[ClientPattern],
+    client: Option<IpAddr>,
+    names: &ClientNames,
+) -> Match {
     let Some(client) = client else {
         return match list {
             [] => Match::No,

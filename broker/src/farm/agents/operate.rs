@@ -184,11 +184,13 @@ impl AgentLink {
         user: &Username,
         key: KeyGrant,
         proof: Option<&LoginProof>,
+        is_for_password_alone: bool,
     ) -> Result<KeyOutcome, AskError> {
         let request = AddKeyRequest {
             node: self.node.as_str().to_owned(),
             user: user.as_str().to_owned(),
             key: Some(key.into()),
+            is_for_password_alone,
             proof: proof.cloned(),
         };
         let response = self

@@ -5,12 +5,18 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use tracing::{debug, info, warn};
 
-use crate::telemetry::log::ACCESS;
 use crate::net::ClientAddress;
+use crate::telemetry::log::ACCESS;
 
 /// Writes the entry of an answered request. As in x2gobroker 0.0.4.3, successful requests appear only
 /// with debug logging.
-pub(super) fn log(client: ClientAddress, method: &Method, path: &str, took: Duration, status: StatusCode) {
+pub(super) fn log(
+    client: ClientAddress,
+    method: &Method,
+    path: &str,
+    took: Duration,
+    status: StatusCode,
+) {
     let status = status.as_u16();
     match status {
         ..400 => debug!(target: ACCESS, status, %method, path, %client, ?took, "answered"),

@@ -23,7 +23,10 @@ pub struct Frontend {
 
 /// Returns the address of the client, which the listener has stored.
 pub(super) fn client(head: &Parts) -> Result<ClientAddress, StatusCode> {
-    head.extensions.get().copied().ok_or(StatusCode::INTERNAL_SERVER_ERROR)
+    head.extensions
+        .get()
+        .copied()
+        .ok_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 /// Marks a request as completely received. As long as the returned value exists, no new connection

@@ -23,9 +23,9 @@ use super::access;
 use super::respond::failure;
 use super::sites::Sites;
 use super::upgrade::Upgrade;
-use crate::net::{ClientAddress, TrustedProxies};
 use crate::net::connection_limits::{ConnectionLimits, ConnectionPermit};
 use crate::net::socket::{Accepted, Peer, Socket, Stream, end_all};
+use crate::net::{ClientAddress, TrustedProxies};
 use crate::process::Phase;
 
 /// State that all listeners of a daemon share.
@@ -282,9 +282,9 @@ impl HttpServer {
             }
         };
         if let ClientAddress::Behind(proxy) = client {
- report_unlisted_proxy(proxy);
-}
- request.extensions_mut().insert(client);
+            report_unlisted_proxy(proxy);
+        }
+        request.extensions_mut().insert(client);
         let method = request.method().clone();
         let path = request.uri().path().to_owned();
         let begun = Instant::now();

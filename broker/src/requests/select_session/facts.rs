@@ -10,11 +10,11 @@ use crate::farm::agents::AgentLink;
 use crate::farm::names::{ServerAddress, address_for_client};
 use crate::farm::view::{FarmView, NodeView, ProfileServers};
 use crate::legacy_agents::LegacyServer;
+use crate::net::ClientAddress;
 use crate::placement::{PlacementKey, Preferred};
 use crate::profiles::{ProfileHost, SessionProfile, SessionProfiles};
 use crate::requests::selected::Selected;
 use crate::requests::wanted_desktop::WantedDesktop;
-use crate::net::ClientAddress;
 
 /// A user who has logged in, and wants a session of a profile that they may use.
 #[derive(Clone, Copy, Debug)]
@@ -174,7 +174,8 @@ impl<'a> Facts<'a> {
     /// Returns the hosts that the profile prefers for this client.
     pub(super) fn preferred(&self) -> Vec<Preferred<'a, '_>> {
         let entries = self.mesh.preferences();
-        let applicable = entries.filter(|(entry, _)| entry.applies_to(self.applicant.address.known()));
+        let applicable =
+            entries.filter(|(entry, _)| entry.applies_to(self.applicant.address.known()));
         let with_legacy = applicable.map(|(entry, mut preferred)| {
             for (idx, server) in (self.mesh.count()..).zip(self.legacy) {
                 if entry.names(server.host) {

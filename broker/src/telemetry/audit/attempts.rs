@@ -139,7 +139,10 @@ impl Attempt {
             access,
         } = self;
         let (address, client) = if *is_behind {
-            (ClientAddress::Behind(*peer), format!("an unknown address behind {peer}"))
+            (
+                ClientAddress::Behind(*peer),
+                format!("an unknown address behind {peer}"),
+            )
         } else {
             (ClientAddress::Known(*peer), peer.to_string())
         };
@@ -188,7 +191,7 @@ mod tests {
         Attempt {
             user: user.to_owned(),
             client: client.parse().unwrap(),
-is_behind: false,
+            is_behind: false,
             client_kind: None,
             access: Access::Refused("wrong".to_owned()),
         }

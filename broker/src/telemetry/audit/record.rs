@@ -88,7 +88,10 @@ impl Record {
             access,
             user: text(Field::User)?.to_owned(),
             client: text(Field::Client)?.parse().ok()?,
-            is_behind: self.fields.iter().any(|(key, _)| *key == Field::UnknownAddress.key()),
+            is_behind: self
+                .fields
+                .iter()
+                .any(|(key, _)| *key == Field::UnknownAddress.key()),
             client_kind: self.client_kind,
         })
     }

@@ -10,6 +10,7 @@ use crate::farm::agents::Purpose;
 use crate::farm::view::FarmView;
 use crate::profiles::BrowserLogin;
 use crate::requests::Desktop;
+use crate::requests::GivenKey;
 
 /// A selected desktop, with what the selection knew of its server.
 pub(super) struct Choice {
@@ -94,7 +95,12 @@ impl Choice {
     }
 
     pub(super) fn lacks_key(&self) -> bool {
-        self.desktop.key.is_none() && self.desktop.options.login != BrowserLogin::Password
+        match self.desktop.key {
+            GivenKey::OfBrowser(_) => false,
+            // The user may be able to answer sshd instead.
+            GivenKey::Withheld => !self.has_prompts(),
+            _ => self.desktop.options.login != BrowserLogin::Password,
+        }
     }
 
     pub(super) fn has_prompts(&self) -> bool {

@@ -51,6 +51,8 @@ pub(super) struct ServerFailure {
 pub(super) enum Symptom {
     #[error("the agent has not installed the key")]
     NoKey,
+    #[error("the agent gives this user no key for a password alone")]
+    KeyWithheld,
     #[error("the login has not got its turn")]
     NoTurn,
     #[error("sshd would refuse the login")]
@@ -324,7 +326,10 @@ impl EndReason {
                 Symptom::Screen(error) | Symptom::Interrupted(error) => {
                     matches!(error, ScreenError::Connection(_) | ScreenError::Program(_))
                 }
-                Symptom::NotTried | Symptom::EndedAtOnce | Symptom::NoWindow(_) => false,
+                Symptom::KeyWithheld
+                | Symptom::NotTried
+                | Symptom::EndedAtOnce
+                | Symptom::NoWindow(_) => false,
             },
         }
     }
@@ -468,6 +473,7 @@ impl ServerFailure {
             )
             .then(if_stuck(text!("Ending your session frees its processes."))),
             Symptom::NoKey => text!("{server} could not prepare your login.", server).then(if_again()),
+            Symptom::KeyWithheld => text!("{server} does not let your account in with a password alone. Ask your administrator to change that.", server),
             Symptom::NoTurn => by_kind(
                 text!("{server} is too busy to open your desktop, or does not answer.", server),
                 text!("{server} is too busy to open your application, or does not answer.", server),
@@ -532,7 +538,11 @@ impl Symptom {
             Self::Screen(ScreenError::Program(_)) | Self::EndedAtOnce | Self::NoWindow(_) => {
                 &[Step::Account, Step::Home, Step::Room, Step::Desktop]
             }
-            Self::NoTurn | Self::NotTried | Self::Screen(_) | Self::Interrupted(_) => &[],
+            Self::KeyWithheld
+            | Self::NoTurn
+            | Self::NotTried
+            | Self::Screen(_)
+            | Self::Interrupted(_) => &[],
         }
     }
 }

@@ -14,9 +14,9 @@ use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
 use crate::keyed_limiter::KeyedLimiter;
+use crate::net::ClientAddress;
 use crate::requests::{Desktop, NoDesktop, WantedDesktop};
 use crate::web::common::{Language, OtherSession};
-use crate::net::ClientAddress;
 
 /// The services that all desktops of a broker share.
 #[derive(Debug)]

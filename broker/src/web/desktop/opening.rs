@@ -22,6 +22,7 @@ use crate::auth::Person;
 use crate::farm::agents::{Part, Position, Purpose, Turn};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
+use crate::requests::GivenKey;
 use crate::requests::{Desktop, NoDesktop};
 use crate::web::common::BrowserSocket;
 
@@ -151,7 +152,11 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
     async fn wait_for_turn(&mut self, selected: Selected) -> Result<Admitted, Interruption> {
         let choice = Arc::clone(&self.choice);
         if choice.lacks_key() {
-            return Err(self.failure(Symptom::NoKey).into());
+            let symptom = match choice.desktop.key {
+                GivenKey::Withheld => Symptom::KeyWithheld,
+                _ => Symptom::NoKey,
+            };
+            return Err(self.failure(symptom).into());
         }
         let part = if choice.has_prompts() {
             Part::Prompts
@@ -257,7 +262,10 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
         let desktop = &self.choice.desktop;
         let (routes, host_key) =
             find_sshd(&self.services.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
-        let key = desktop.key.map(|kind| keys.private.take(kind));
+        let key = match desktop.key {
+            GivenKey::OfBrowser(kind) => Some(keys.private.take(kind)),
+            _ => None,
+        };
         let (person, prompts) = Person::new();
         let person = self.choice.has_prompts().then_some(&person);
         let login = Box::pin(SshLogin::new(

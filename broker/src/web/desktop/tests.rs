@@ -34,7 +34,7 @@ fn start() -> Desktop {
             files: Files::default(),
             login: BrowserLogin::Password,
         },
-        key: None,
+        key: crate::requests::GivenKey::Nothing,
         proof: None,
     }
 }

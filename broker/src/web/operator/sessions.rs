@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::net::ClientAddress;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use proto::{BrokerUser, StaffRole, v1};
 use tokio::time::Instant;
-use crate::net::ClientAddress;
 
 /// An operator or a member of the help desk who has logged in.
 #[derive(Clone)]

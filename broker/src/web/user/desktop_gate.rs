@@ -11,11 +11,11 @@ use super::own_sessions::User;
 use crate::auth::WhyDenied;
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
+use crate::net::ClientAddress;
 use crate::requests::{Desktop, NoDesktop, PageGate};
 use crate::telemetry::audit::Field;
 use crate::web::common::OtherSession;
 use crate::web::desktop::{DesktopGate, DesktopRequest, PromptOutcome, connect};
-use crate::net::ClientAddress;
 
 impl DesktopGate for PageGate {
     type Stream = TcpStream;

@@ -1,6 +1,5 @@
 //! Login and logout of users. The cookie contains the AUTHID of the login.
 
-
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Redirect, Response};

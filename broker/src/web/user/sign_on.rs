@@ -4,7 +4,6 @@
 
 mod cookie;
 
-
 use askama::Template;
 use axum::Extension;
 use axum::extract::State;

@@ -1,6 +1,5 @@
 //! The route that opens the WebSocket of a desktop.
 
-
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
@@ -13,11 +12,11 @@ use super::login::credentials_in;
 use super::state::PageState;
 use crate::frontend::form::field;
 use crate::frontend::https::{Upgrade, failure};
+use crate::net::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::net::websocket;
 use crate::requests::WantedDesktop;
 use crate::web::desktop::DesktopRequest;
-use crate::net::ClientAddress;
 
 pub(super) async fn upgrade(
     State(page): PageState,

@@ -170,10 +170,19 @@ fn unknown_address_is_in_no_allowed_network_and_in_every_denied_one() {
     for &(allow, deny, order, expected) in cases {
         let patterns = |list: &[&str]| list.iter().map(|text| pattern(text)).collect();
         let acl = Acl {
-            clients: Some(Rules { allow: patterns(allow), deny: patterns(deny), order }),
+            clients: Some(Rules {
+                allow: patterns(allow),
+                deny: patterns(deny),
+                order,
+            }),
             ..Acl::default()
         };
-        let asker = Asker { user: None, groups: None, client: None, client_names: &desks() };
+        let asker = Asker {
+            user: None,
+            groups: None,
+            client: None,
+            client_names: &desks(),
+        };
         assert_eq!(acl.allows(&asker), expected, "{allow:?} {deny:?}");
     }
 }

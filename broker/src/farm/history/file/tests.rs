@@ -22,7 +22,7 @@ fn broker(days: u32) -> History {
 
 fn attempt(history: &History, name: &str, client: u32, access: Access) {
     history.audit.add_attempt(Attempt {
-is_behind: false,
+        is_behind: false,
         user: name.to_owned(),
         client: std::net::Ipv4Addr::from(client).into(),
         client_kind: Some(LoginClient::Ssh),

@@ -24,13 +24,13 @@ use crate::frontend::https::{BodyReader, Frontend, router};
 use crate::legacy_agents::LegacyAgents;
 use crate::live_config::Settings;
 use crate::live_config::client_names::ClientNamesResolver;
+use crate::net::ClientAddress;
 use crate::placement::{CapacityBounds, PlacementKey};
 use crate::profiles::SessionProfiles;
 use crate::requests::access::Directory;
 use crate::requests::{Broker, FarmServices};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::metrics::RequestMetrics;
-use crate::net::ClientAddress;
 
 pub(super) struct FrontendSite {
     app: Router,
