@@ -44,7 +44,7 @@ use crate::operator_service::{OperatorService, Overview};
 use crate::process::{Phase, Process};
 use crate::requests::{Broker, FarmService};
 use builder::Builder;
-use cut_off::{CutOff, names_other_broker};
+use cut_off::{CutOff, names_other_broker, probe_logins};
 use listeners::ClientSockets;
 use mesh::mesh_setup;
 use standalone::standalone_mesh;
@@ -266,6 +266,7 @@ impl Replica {
             let keeping = sessions.keep(self.client_parts.stop_token());
             self.client_parts.add("file of sessions", keeping);
         }
+        probe_logins(&cut_off.pam, &cut_off.settings, &peers).await;
         let phase = if has_yet_to_join {
             Phase::CutOff
         } else {
@@ -336,7 +337,7 @@ impl Replica {
     /// Finishes running requests, then stops the rest.
     async fn stop(mut self) {
         self.phase.send_replace(Phase::Stopping);
-        self.peers.set_serves_logins(false);
+        self.peers.own_logins().are_served = false;
         self.client_parts.stop(GRACE + GRACE_MARGIN).await;
         self.authenticator.wait_for_checks(CHECKS_TIMEOUT).await;
         self.parts.stop(GRACE_MARGIN).await;

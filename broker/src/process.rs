@@ -39,13 +39,18 @@ pub enum Phase {
     Expired,
     /// Its authservice or its directory has failed, and another replica works. It refuses connections, too.
     WithoutLogins,
+    /// Another replica serves, and asks for a second factor that this one lacks. It refuses connections, too.
+    WithoutFactor,
     /// It accepts no new connections.
     Stopping,
 }
 
 impl Phase {
     pub(crate) fn sends_clients_on(self) -> bool {
-        matches!(self, Self::CutOff | Self::Expired | Self::WithoutLogins)
+        matches!(
+            self,
+            Self::CutOff | Self::Expired | Self::WithoutLogins | Self::WithoutFactor
+        )
     }
 }
 

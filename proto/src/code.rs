@@ -175,7 +175,7 @@ codes! {
     /// The agents of several hosts use the same name.
     DuplicateName = "duplicate-name", Error, stops_logins: false,
         Always("stop the agent of the copy, and let it join with a name of its own");
-    /// A broker lets users in without a second factor that another broker asks for.
+    /// A broker lacks a second factor that another broker asks for.
     FactorMissing = "factor-missing", Error, stops_logins: false,
         Always("give both brokers the same auth lines, also in included PAM files such as common-auth");
     /// The folder or file with the secrets of a second factor does not exist on a broker.
@@ -361,7 +361,7 @@ codes! {
     /// A broker does not respond to `doctor`.
     ReplicaSilent = "replica-silent", Error, stops_logins: false,
         General("run x2gobrokerctl doctor on this host");
-    /// A broker's authservice or directory has failed, so it leaves its clients to another broker.
+    /// A broker refuses clients in favour of another one, because it cannot check logins or lacks a second factor.
     ReplicaWithoutLogins = "replica-without-logins", Error, stops_logins: false,
         Always("on this host, see: x2gobrokerctl check-config");
     /// A hook script is missing or cannot be run.

@@ -36,9 +36,16 @@ pub(crate) fn check_copy(first: &Booted<'_>, second: &Booted<'_>) {
     );
     assert_no_leak(second, "the copy of a broker with a spare CA");
     wait_until_ready(second, "broker1");
-    let weaker = "broker2 lets users in without a second factor that broker1 asks for";
+    let weaker = "broker2 lacks a second factor that broker1 asks for";
     let doctor = || shell(second, "x2gobrokerctl doctor 2>&1 || true");
     wait_until(|| Progress::when(doctor().contains(weaker), doctor));
+    let page = || {
+        shell(
+            second,
+            "wget -O- --no-check-certificate https://broker2:8443/sessions/ 2>&1 || :",
+        )
+    };
+    wait_until(|| Progress::when(page().contains("Connection refused"), page));
 
     shell(second, ASK_FOR_CODES);
     for command in [COPY, "! x2gobroker check-config 2>&1"] {
@@ -49,6 +56,7 @@ pub(crate) fn check_copy(first: &Booted<'_>, second: &Booted<'_>) {
         );
     }
     shell(second, ENROL);
+    wait_until(|| Progress::when(page().contains("200 OK"), page));
     let get = |arguments: &str| {
         let client = "wget -qO- --no-check-certificate https://broker2:8443";
         shell(second, &format!("{client}{arguments}"))

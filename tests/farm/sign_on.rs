@@ -213,9 +213,10 @@ fn check_recipe_against_passwords(site: &LabSite) {
 /// A factor that is added later stops sign-ons until an acr is required. This provider's level for passwords is `loa-2`.
 fn check_second_factor(site: &LabSite, user: &User<'_>) {
     let setup = setup_command(LEMONLDAP);
+    // For a well-known module, the first broker would step aside.
     site.script(
         SECOND,
-        "echo 'auth required pam_google_authenticator.so' >>/etc/pam.d/x2gobroker",
+        "echo 'auth required pam_exec.so /usr/bin/true' >>/etc/pam.d/x2gobroker",
     );
     sign_on_anew(user, "");
     user.does("see('does not work at the moment')");

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logins::pam_stack::{is_known_factor, weaker_factors};
 use pki::IdentityWatch;
-use proto::{Code, NodeId, Problem, Readiness};
+use proto::{Code, NodeId, PamFactor, Problem, Readiness};
 use runtime::network::is_own_address;
 use runtime::{Board, Clock};
 use tokio::net::lookup_host;
@@ -48,9 +49,21 @@ impl CutOff {
             Phase::Expired
         } else if is_cut_off(&view, others, || self.has_hosts_outside(&view)) {
             Phase::CutOff
+        } else if self.stronger_broker().is_some() {
+            Phase::WithoutFactor
         } else {
             Phase::Ready
         }
+    }
+
+    /// Returns a serving broker that asks for all second factors of this one, and for more.
+    fn stronger_broker(&self) -> Option<NodeId> {
+        if !uses_pam(&self.settings) {
+            return None;
+        }
+        let own = self.peers.own_logins().factors.clone();
+        let mut serving = self.peers.serving().into_iter();
+        serving.find_map(|(node, theirs)| is_weaker(&own, &theirs).then_some(node))
     }
 
     fn has_expired(&self) -> bool {
@@ -73,7 +86,13 @@ impl CutOff {
     /// Keeps the phase current. Never returns.
     pub(super) async fn watch(self, phase: watch::Sender<Phase>, round: Duration) {
         let (result, checks_logins) = watch::channel(false);
-        let probing = probe_logins(self.pam.clone(), self.settings.clone(), result);
+        let (pam, settings, peers) = (self.pam.clone(), self.settings.clone(), self.peers.clone());
+        let probing = async {
+            loop {
+                result.send_replace(probe_logins(&pam, &settings, &peers).await);
+                sleep(PROBE_INTERVAL).await;
+            }
+        };
         tokio::join!(probing, self.decide(phase, checks_logins, round));
     }
 
@@ -88,14 +107,16 @@ impl CutOff {
             let mut next = self.phase();
             let serves_logins = next == Phase::Ready && *checks_logins.borrow();
             // The others hear this before this replica steps aside, so two never rely on each other.
-            self.peers.set_serves_logins(serves_logins);
+            self.peers.own_logins().are_served = serves_logins;
             if next == Phase::Ready && !serves_logins && self.has_substitute() {
                 next = Phase::WithoutLogins;
             }
             if next == Phase::Ready {
                 ready_at = Instant::now();
             }
-            if matches!(next, Phase::Ready | Phase::Expired) || ready_at.elapsed() >= PATIENCE {
+            if matches!(next, Phase::Ready | Phase::Expired | Phase::WithoutFactor)
+                || ready_at.elapsed() >= PATIENCE
+            {
                 phase.send_if_modified(|last| std::mem::replace(last, next) != next);
             }
             let problems = Vec::from_iter(problem(*phase.borrow()));
@@ -105,10 +126,7 @@ impl CutOff {
     }
 
     fn has_substitute(&self) -> bool {
-        matches!(
-            self.peers.status(),
-            Some(PeerStatus::Serving | PeerStatus::ServingWithoutServers)
-        )
+        self.peers.status().is_some_and(PeerStatus::serves_logins)
     }
 
     /// Returns whether a profile has hosts without an agent of the mesh.
@@ -121,13 +139,27 @@ impl CutOff {
     }
 }
 
-/// Finds out again and again whether this replica can check logins. No client's password has a part in that.
-async fn probe_logins(pam: Pam, settings: Vec<SettingsWatch>, result: watch::Sender<bool>) {
-    loop {
-        let uses_pam = settings.iter().any(|settings| settings.borrow().uses_pam());
-        result.send_replace(!uses_pam || pam.checks_logins().await);
-        sleep(PROBE_INTERVAL).await;
+/// Returns whether this replica can check logins, and notes its second factors. No client's password has a part in that.
+pub(super) async fn probe_logins(pam: &Pam, settings: &[SettingsWatch], peers: &Peers) -> bool {
+    if !uses_pam(settings) {
+        peers.own_logins().factors.clear();
+        return true;
     }
+    let Some((checks_logins, policy)) = pam.probe().await else {
+        return false;
+    };
+    peers.own_logins().factors = policy.factors;
+    checks_logins
+}
+
+fn uses_pam(settings: &[SettingsWatch]) -> bool {
+    settings.iter().any(|settings| settings.borrow().uses_pam())
+}
+
+/// If each of two brokers lacks something, neither is weaker.
+fn is_weaker(own: &[PamFactor], theirs: &[PamFactor]) -> bool {
+    weaker_factors(own, theirs).into_iter().any(is_known_factor)
+        && weaker_factors(theirs, own).is_empty()
 }
 
 /// Returns whether a seed is not this replica. A name that does not resolve is probably another host's.
@@ -180,12 +212,20 @@ fn problem(phase: Phase) -> Option<Problem> {
         Phase::CutOff => (Code::ReplicaCutOff, "reaches no X2Go server"),
         Phase::Expired => (Code::CertificateExpired, "has an expired certificate"),
         Phase::WithoutLogins => (Code::ReplicaWithoutLogins, "can't check logins"),
+        Phase::WithoutFactor => (
+            Code::ReplicaWithoutLogins,
+            "lacks a second factor that another broker asks for",
+        ),
         Phase::Starting | Phase::Ready | Phase::Stopping => return None,
     };
-    Some(Problem::new(
+    let problem = Problem::new(
         code,
         format!("this broker {cause}, so it refuses clients, and they use another one"),
-    ))
+    );
+    Some(match phase {
+        Phase::WithoutFactor => problem.with_remedy(Code::FactorMissing.remedy()),
+        _ => problem,
+    })
 }
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -198,9 +238,35 @@ mod tests {
     use gossip::Members;
     use tokio::time::Instant;
 
-    use super::{PeerStatus, is_cut_off};
+    use super::{PamFactor, PeerStatus, is_cut_off, is_weaker};
     use crate::farm::view::FarmView;
     use crate::farm::view::testing::{member, view_after};
+
+    #[test]
+    fn broker_steps_aside_only_for_a_strictly_stronger_one() {
+        // A star exempts some users from the factor.
+        let factors = |words: &str| {
+            Vec::from_iter(words.split_whitespace().map(|word| PamFactor {
+                module: format!("pam_{}", word.trim_end_matches('*')),
+                exemptions: Vec::from_iter(word.ends_with('*').then_some(1)),
+                ..PamFactor::default()
+            }))
+        };
+        for (own, theirs, expected) in [
+            ("", "", false),
+            ("", "oath", true),
+            ("oath*", "oath", true),
+            ("oath", "oath duo", true),
+            ("oath", "oath", false),
+            ("oath", "duo", false),
+            ("oath* duo", "oath duo*", false),
+            ("", "unknown", false),
+        ] {
+            let (own, theirs) = (factors(own), factors(theirs));
+            assert_eq!(is_weaker(&own, &theirs), expected, "{own:?} {theirs:?}");
+            assert!(!is_weaker(&theirs, &own));
+        }
+    }
 
     #[test]
     fn replica_without_servers_steps_aside_only_if_another_may_do_better() {

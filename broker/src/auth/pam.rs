@@ -224,15 +224,16 @@ impl Pam {
         Ok(self.ask_for_nothing().await?.problems)
     }
 
-    /// Returns whether the authservice answers, can prove logins, and has its directory.
-    pub(crate) async fn checks_logins(&self) -> bool {
-        self.ask_for_nothing().await.is_ok_and(|answer| {
-            answer.verdict != PamVerdict::Unavailable
-                && answer
-                    .problems
-                    .iter()
-                    .all(|problem| problem.code != Code::DirectoryDown)
-        })
+    /// Returns whether the authservice can prove logins and has its directory, and what it asks users for. None if it
+    /// does not answer.
+    pub(crate) async fn probe(&self) -> Option<(bool, PamPolicy)> {
+        let answer = self.ask_for_nothing().await.ok()?;
+        let has_directory = answer
+            .problems
+            .iter()
+            .all(|problem| problem.code != Code::DirectoryDown);
+        let checks_logins = answer.verdict != PamVerdict::Unavailable && has_directory;
+        Some((checks_logins, *answer.policy.unwrap_or_default()))
     }
 
     /// Returns whether users can type a code after their password.

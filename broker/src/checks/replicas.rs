@@ -112,8 +112,7 @@ fn missing_factors(
     (other, stricter): (&NodeId, &PamPolicy),
 ) -> Option<Problem> {
     let modules = weaker_factors(&policy.factors, &stricter.factors).join(", ");
-    let text =
-        format!("{node} lets users in without a second factor that {other} asks for: {modules}");
+    let text = format!("{node} lacks a second factor that {other} asks for: {modules}");
     (!modules.is_empty()).then(|| Problem::new(Code::FactorMissing, text).on_host(node.as_str()))
 }
 

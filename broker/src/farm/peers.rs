@@ -13,7 +13,6 @@ pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -21,8 +20,8 @@ use futures_util::future::join_all;
 use gossip::Members;
 use pki::Role;
 use proto::v1::peer_client::PeerClient;
-use proto::{NodeId, SessionProfileId, Username};
-use runtime::LogLimit;
+use proto::{NodeId, PamFactor, SessionProfileId, Username};
+use runtime::{LogLimit, locked};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -47,7 +46,15 @@ pub struct Peers {
     known: Arc<Mutex<Vec<Peer>>>,
     /// Limits the warnings about brokers that do not answer a claim.
     unanswered: Arc<LogLimit<NodeId>>,
-    serves_logins: Arc<AtomicBool>,
+    own_logins: Arc<Mutex<Logins>>,
+}
+
+/// How a broker checks logins.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Logins {
+    /// Whether other brokers may leave their clients to it.
+    pub(crate) are_served: bool,
+    pub(crate) factors: Vec<PamFactor>,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +65,7 @@ struct Peer {
     is_heard: bool,
     /// None until the first comparison has ended.
     status: Option<PeerStatus>,
+    factors: Vec<PamFactor>,
     /// When the last successful comparison began.
     compared_at: Option<Instant>,
     /// Since when all comparisons have failed.
@@ -87,7 +95,7 @@ impl Peers {
             members,
             claims: Claims::default(),
             known: Arc::default(),
-            serves_logins: Arc::default(),
+            own_logins: Arc::default(),
             unanswered: Arc::new(LogLimit::new(Duration::from_secs(60))),
         }
     }
@@ -97,9 +105,19 @@ impl Peers {
         &self.claims
     }
 
-    /// Tells the other brokers whether they may leave their clients to this one.
-    pub(crate) fn set_serves_logins(&self, serves_logins: bool) {
-        self.serves_logins.store(serves_logins, Ordering::Relaxed);
+    pub(crate) fn own_logins(&self) -> MutexGuard<'_, Logins> {
+        locked(&self.own_logins)
+    }
+
+    /// Returns the other brokers that serve logins, each with its second factors.
+    pub(crate) fn serving(&self) -> Vec<(NodeId, Vec<PamFactor>)> {
+        let known = self.known();
+        let serving = known
+            .iter()
+            .filter(|peer| peer.status.is_some_and(PeerStatus::serves_logins));
+        serving
+            .map(|peer| (peer.endpoint.node.clone(), peer.factors.clone()))
+            .collect()
     }
 
     /// Returns the best status of any other broker. None if gossip lists none.
@@ -185,12 +203,14 @@ impl Peers {
     async fn compare_with(&self, peer: Peer) {
         let begun = Instant::now();
         let replica = &peer.endpoint.node;
-        let status = compare(&self.feed, replica, peer.client.clone(), peer.compared_at).await;
+        let (status, factors) =
+            compare(&self.feed, replica, peer.client.clone(), peer.compared_at).await;
         self.change(&peer.endpoint, |known| {
             if known.compared_at > Some(begun) {
                 return;
             }
             known.status = Some(status);
+            known.factors = factors;
             if status == PeerStatus::Silent {
                 known.silent_since.get_or_insert(begun);
                 // A new connection notices a repair sooner.
@@ -246,6 +266,7 @@ impl Peers {
             endpoint,
             is_heard: false,
             status: None,
+            factors: Vec::new(),
             compared_at: None,
             silent_since: None,
             is_comparing: false,

@@ -138,6 +138,10 @@ impl Answers {
                 unavailable,
                 "out of order: this broker can't check logins\n",
             ),
+            ("/readyz", Phase::WithoutFactor) => (
+                unavailable,
+                "out of order: another broker asks for a second factor that this one lacks\n",
+            ),
             ("/readyz", Phase::Stopping) => (unavailable, "stopping\n"),
             _ => (
                 StatusCode::NOT_FOUND,

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -321,8 +321,21 @@ fn check_broker_port(mut address: SocketAddr) -> Result<()> {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
+    // A broker that has stepped aside for another one refuses clients, but keeps its address.
+    let has_stepped_aside = |error: &io::Error| {
+        error.kind() == io::ErrorKind::ConnectionRefused
+            && TcpListener::bind(address)
+                .is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+    };
     TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)
         .map(drop)
+        .or_else(|error| {
+            if has_stepped_aside(&error) {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })
         .with_context(|| {
             format!("the broker does not answer at {address} (see journalctl -u x2gobroker-daemon)")
         })
@@ -357,3 +370,20 @@ const LOCK_FILE: &str = "/run/x2gobroker-changes.lock";
 const LOCK_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpSocket;
+
+    use super::check_broker_port;
+
+    #[test]
+    fn broker_that_has_stepped_aside_counts_as_started() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 47], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        check_broker_port(address).unwrap();
+        drop(socket);
+        check_broker_port(address).unwrap_err();
+    }
+}

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::NodeId;
+use proto::PamFactor;
 use proto::v1::peer_client::PeerClient;
 use proto::v1::{CompareRequest, KnownServer};
 use runtime::milliseconds;
@@ -29,14 +30,20 @@ pub enum PeerStatus {
     Serving,
 }
 
+impl PeerStatus {
+    pub(crate) fn serves_logins(self) -> bool {
+        matches!(self, Self::Serving | Self::ServingWithoutServers)
+    }
+}
+
 /// Adds to the view what a broker knows of the servers that this one does not hear, and whom it has placed since
-/// the comparison that began at `last`.
+/// the comparison that began at `last`. Also returns the broker's second factors.
 pub(super) async fn compare(
     feed: &FeedHandle,
     replica: &NodeId,
     mut client: PeerClient<Transport>,
     last: Option<Instant>,
-) -> PeerStatus {
+) -> (PeerStatus, Vec<PamFactor>) {
     let request = CompareRequest {
         servers: not_reached(&feed.view()),
         // The request may be under way until the deadline.
@@ -44,10 +51,12 @@ pub(super) async fn compare(
     };
     let answer = match timeout(TIMEOUT, client.compare(request)).await {
         Ok(Ok(answer)) => answer.into_inner(),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => return PeerStatus::Older,
+        Ok(Err(status)) if status.code() == Code::Unimplemented => {
+            return (PeerStatus::Older, Vec::new());
+        }
         failed => {
             debug!(%replica, ?failed, "another broker does not answer");
-            return PeerStatus::Silent;
+            return (PeerStatus::Silent, Vec::new());
         }
     };
     for notes in answer.servers.into_iter().take(MAX_SERVERS) {
@@ -63,12 +72,13 @@ pub(super) async fn compare(
     {
         feed.send(FarmEvent::Expected(admitted)).await;
     }
-    match (answer.has_servers, answer.serves_logins) {
+    let status = match (answer.has_servers, answer.serves_logins) {
         (true, true) => PeerStatus::Serving,
         (true, false) => PeerStatus::WithServers,
         (false, true) => PeerStatus::ServingWithoutServers,
         (false, false) => PeerStatus::WithoutServers,
-    }
+    };
+    (status, answer.factors)
 }
 
 /// Returns the servers without a direct stream. If there are many, each call returns others.

@@ -1,7 +1,6 @@
 //! Answers the other brokers.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
@@ -50,9 +49,11 @@ impl Peer for PeerService {
         let view = self.peers.feed.view();
         let time = Duration::from_millis(request.admitted_within);
         let admitted = self.peers.claims.admitted_within(time);
+        let logins = self.peers.own_logins().clone();
         Ok(Response::new(CompareResponse {
             has_servers: view.reaches_any(),
-            serves_logins: self.peers.serves_logins.load(Ordering::Relaxed),
+            serves_logins: logins.are_served,
+            factors: logins.factors,
             servers: write_notes(&view, &request.servers),
             admitted: admitted.into_iter().map(Into::into).collect(),
         }))
