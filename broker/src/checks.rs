@@ -76,7 +76,7 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 21] = [
+const CHECKS: [(&str, Check); 20] = [
     ("certificate", mesh_certificate),
     ("spare CA", |host| {
         SpareCa::of_this_host().problem(&host.config.mesh.identity)
@@ -96,7 +96,6 @@ const CHECKS: [(&str, Check); 21] = [
         exposed_key(&host.config.gateway.tls.as_ref()?.certificate)
     }),
     ("authservice", authservice),
-    ("single sign-on", sign_on),
     ("logo", logo),
     ("PAM service", pam_service),
     ("secrets of second factors", factor_secrets),
@@ -149,6 +148,10 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
     checks.add("languages", Schedule::NORMAL, move || {
         catalogues(&with_languages.reloaded())
     });
+    let with_sign_on = host.clone();
+    checks.add("single sign-on", Schedule::NORMAL, move || {
+        sign_on(&with_sign_on.reloaded())
+    });
     let with_pam = host.clone();
     checks.add("refused logins", Schedule::URGENT, move || {
         refused_logins(&with_pam)
@@ -174,6 +177,7 @@ pub(crate) fn problems(host: &Host) -> Vec<Problem> {
     found
         .chain(gateway_files(host))
         .chain(catalogues(host))
+        .chain(sign_on(host))
         .chain(refused_logins(host))
         .collect()
 }
@@ -368,31 +372,28 @@ fn refused_logins(host: &Host) -> Vec<Problem> {
     problems
 }
 
-fn sign_on(host: &Host) -> Option<Problem> {
+fn sign_on(host: &Host) -> Vec<Problem> {
     let mut configs = host.configs();
     configs.retain(|config| config.frontends.login_methods.has_sign_on());
     let pam = Pam::new(&host.config.authservice_socket);
     if configs.is_empty() {
-        let is_set_up = !host
-            .runtime
-            .block_on(pam.policy())?
-            .sign_on_digest
-            .is_empty();
+        let policy = host.runtime.block_on(pam.policy());
+        let is_set_up = policy.is_some_and(|policy| !policy.sign_on_digest.is_empty());
         let text = "no page offers single sign-on, but the authservice still trusts the provider";
-        return is_set_up.then(|| {
+        return Vec::from_iter(is_set_up.then(|| {
             Problem::new(Code::SettingWrong, text)
                 .as_warning()
                 .with_remedy("run: x2gobrokerctl sign-on --off")
-        });
+        }));
     }
     if let Some(conflict) = configs.iter().find_map(Config::sign_on_conflict) {
-        return Some(Problem::new(Code::SignOnFails, conflict).in_file(&host.origin.config_file));
+        return vec![Problem::new(Code::SignOnFails, conflict).in_file(&host.origin.config_file)];
     }
     match host.runtime.block_on(pam.describe_sign_on()) {
-        Ok(answer) => answer.problems.into_iter().next(),
-        Err(error @ PamError::NoSignOn) => Some(Problem::new(Code::SignOnFails, error.to_string())),
+        Ok(answer) => answer.problems,
+        Err(error @ PamError::NoSignOn) => vec![Problem::new(Code::SignOnFails, error.to_string())],
         // Another check reports this.
-        Err(_) => None,
+        Err(_) => Vec::new(),
     }
 }
 

@@ -425,12 +425,12 @@ codes! {
     /// Single sign-on is turned on, but its settings or the provider cannot be used.
     SignOnFails = "sign-on-fails", Error, stops_logins: false,
         General("see /usr/share/doc/x2gobroker-common/docs/single-sign-on.md");
-    /// Single sign-on has no `--group`, and a broker has local accounts with sudo and without a password.
-    SignOnOpensAdmins = "sign-on-opens-admins", Warning, stops_logins: false,
-        Always("repeat x2gobrokerctl sign-on with --group and the group of your users");
     /// A user is in none of the groups to which single sign-on is limited.
     SignOnRefuses = "sign-on-refuses", Error, stops_logins: false,
         General("add the user to the group if they need single sign-on");
+    /// An `auth` line of the brokers' PAM service bars some users, but single sign-on runs only the `account` lines.
+    SignOnSkipsRule = "sign-on-skips-rule", Error, stops_logins: false,
+        Always("repeat the line with account in place of auth; or, if it is meant only for passwords, run x2gobrokerctl sign-on with --waive-access-rules");
     /// An agent could not create the socket for `x2golistsessions --all-servers`.
     SocketMissing = "socket-missing", Warning, stops_logins: false,
         Always("set sessions_socket to a path where the agent can write, and restart x2gobroker-agentd");

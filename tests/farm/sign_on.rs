@@ -234,19 +234,24 @@ fn check_second_factor(site: &LabSite, user: &User<'_>) {
     as_root(site, SECOND, &format!("{setup} --acr loa-4 --acr loa-2"));
 }
 
-/// An account as cloud images have it is named until there is a group.
+/// Without a group, an account as cloud images have it is refused. A rule in an `auth` line stops the setup.
 fn check_group(site: &LabSite, user: &User<'_>) {
     let setup = format!("{} --acr loa-2", setup_command(LEMONLDAP));
     site.script(
         SECOND,
-        "useradd cloud; echo 'cloud ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers; groupadd desktops",
+        "usermod --password '*' alice; echo 'alice ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers; groupadd desktops",
     );
+    sign_on_anew(user, "");
+    user.does("see('this account has no access')");
+    wait_for_ctl(site, "explain alice", "has sudo and no password", true);
+    let rule = "required pam_succeed_if.so user != bob";
+    let add = |kind| format!("echo '{kind} {rule}' >>/etc/pam.d/x2gobroker");
+    let skipped = "skips the access rule pam_succeed_if";
     for (command, expected) in [
-        (setup.clone(), "of the same names: cloud;"),
-        (
-            "! x2gobroker check-config".to_owned(),
-            "of the same names: cloud;",
-        ),
+        (format!("{}; ! {setup}", add("auth")), skipped),
+        ("! x2gobroker check-config".to_owned(), skipped),
+        (format!("{setup} --waive-access-rules"), "screen lock"),
+        (format!("{}; {setup}", add("account")), "screen lock"),
         (
             setup.replace("desk.test", "desk.test:1"),
             "desk.test:1/sessions/ can't be reached",

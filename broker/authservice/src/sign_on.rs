@@ -10,9 +10,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use logins::pam_stack::SERVICES;
 use logins::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
-use proto::{PamAnswer, PamPolicy, PamVerdict, Problem};
+use proto::{Code, PamAnswer, PamPolicy, PamVerdict, Problem};
 use runtime::locked;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -32,8 +33,6 @@ pub(crate) struct SignOn {
     /// Requests during a check of the provider wait for its result.
     checking: Semaphore,
     last_check: Mutex<Option<Observation>>,
-    /// From the time of the last check.
-    open_admins: Mutex<Option<Problem>>,
     outcomes: Mutex<Outcomes>,
 }
 
@@ -53,7 +52,6 @@ impl SignOn {
             active: Semaphore::new(MAX_ACTIVE),
             checking: Semaphore::new(1),
             last_check: Mutex::default(),
-            open_admins: Mutex::default(),
             outcomes: Mutex::new(Outcomes::new(
                 SignOnSettings::load(Path::new(SETTINGS_FILE))
                     .ok()
@@ -75,18 +73,21 @@ impl SignOn {
 
     /// Says where a sign-on begins, and what keeps it from working. It never grants anything.
     pub(crate) async fn describe(&self) -> PamAnswer {
-        let mut problem = None;
+        let (mut problem, mut skipped_rule) = (None, None);
         let checked = async {
             let settings = self.settings()?;
+            skipped_rule = self.skipped_rule(&settings);
             let answer = self.check_provider(&settings).await?;
-            problem = locked(&self.outcomes)
-                .problem(&settings)
-                .or_else(|| locked(&self.open_admins).clone());
+            problem = locked(&self.outcomes).problem(&settings);
             anyhow::Ok(answer)
         };
         let answer = checked.await.unwrap_or_else(SignOnAnswer::unavailable);
         PamAnswer {
-            problems: Vec::from_iter(helper::problem_in(&answer).or(problem)),
+            problems: helper::problem_in(&answer)
+                .or(problem)
+                .into_iter()
+                .chain(skipped_rule)
+                .collect(),
             sign_on: Some(Box::new(answer)),
             ..PamVerdict::Refused.into()
         }
@@ -106,6 +107,11 @@ impl SignOn {
             anyhow::Ok(answer)
         };
         identified.await.unwrap_or_else(SignOnAnswer::unavailable)
+    }
+
+    fn skipped_rule(&self, settings: &SignOnSettings) -> Option<Problem> {
+        let text = settings.skipped_rule(&SERVICES.map(Into::into), &self.pam.service)?;
+        Some(Problem::new(Code::SignOnSkipsRule, text))
     }
 
     /// Also fails if a second factor was added to PAM after the setup.
@@ -129,7 +135,6 @@ impl SignOn {
             page_url: settings.page_url(),
             ..helper::run(settings, None).await
         };
-        *locked(&self.open_admins) = settings.group.is_empty().then(admins::problem).flatten();
         let lifetime = if answer.is_accepted() {
             SUCCESS_LIFETIME
         } else {

@@ -1,5 +1,7 @@
 //! Reads the files of PAM services, see pam.conf(5).
 
+mod access_rules;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -7,6 +9,8 @@ use proto::PamFactor;
 
 use runtime::files;
 use runtime::sha256;
+
+pub(crate) use access_rules::rule_only_for_passwords;
 
 /// Returns the modules of a service that may ask for more than a password. Any unknown one counts.
 pub fn further_factors(service: &str) -> BTreeSet<String> {

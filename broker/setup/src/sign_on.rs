@@ -37,7 +37,7 @@ pub(crate) struct SignOnOptions {
     claim: Option<String>,
 
     /// Open only the accounts in this group. Repeat the option for more groups. Without it, single sign-on opens every
-    /// regular account, including local administrators.
+    /// regular account, except local ones that have sudo and no password.
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
 
@@ -68,6 +68,10 @@ pub(crate) struct SignOnOptions {
     #[arg(long, conflicts_with = "acr")]
     waive_second_factor: bool,
 
+    /// Allow single sign-on although it skips access rules in PAM's auth lines, because they are meant only for passwords.
+    #[arg(long)]
+    waive_access_rules: bool,
+
     /// Remove the password form from the user page. Other clients and the operator page still accept passwords.
     #[arg(long)]
     hide_password_form: bool,
@@ -82,7 +86,7 @@ pub(crate) struct SignOnOptions {
 
     /// Turn single sign-on off, and remove its settings. Users stay logged in.
     #[arg(long, conflicts_with_all = ["issuer", "client_id", "public_url", "claim", "domain", "lowercase", "scope", "acr",
-          "waive_second_factor", "hide_password_form", "proxy", "provider_ca", "group", "require"])]
+          "waive_second_factor", "waive_access_rules", "hide_password_form", "proxy", "provider_ca", "group", "require"])]
     off: bool,
 
     #[command(flatten)]
@@ -261,6 +265,7 @@ impl SignOnOptions {
             scope: self.scope.clone(),
             acr: self.acr.clone(),
             waive_second_factor: self.waive_second_factor,
+            waive_access_rules: self.waive_access_rules,
             proxy: self.proxy.clone(),
             provider_ca: self
                 .provider_ca

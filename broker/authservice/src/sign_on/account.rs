@@ -12,12 +12,14 @@ use shim::target::{self, Account};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::admins;
+
 /// What the name service knows about a name.
 pub(super) struct Lookup {
     account: Option<Account>,
     first_ordinary_uid: u32,
-    /// Whether the account is in one of the wanted groups.
-    is_member: bool,
+    /// Whether the account is in one of the wanted groups. Without such groups, whether it is no local administrator's.
+    is_admitted: bool,
 }
 
 /// Decides about the user in an answer of `x2gobroker-oidc`. A refusal has the last name that was tried.
@@ -78,11 +80,11 @@ pub(super) async fn admit<F: Future<Output = Option<PamAnswer>>>(
             );
         }
     };
-    if !settings.group.is_empty() && !lookup.is_member {
-        let reason = format!(
-            "the account is not in the group {}",
-            settings.group.join(" or ")
-        );
+    if !lookup.is_admitted {
+        let reason = match settings.group.as_slice() {
+            [] => "this local account has sudo and no password; to admit it, repeat x2gobrokerctl sign-on with a --group that it is in".to_owned(),
+            groups => format!("the account is not in the group {}", groups.join(" or ")),
+        };
         return refuse(&name, SignOnResult::AccountRefused, &reason);
     }
     match account_step(name.clone())
@@ -113,19 +115,22 @@ pub(super) async fn admit<F: Future<Output = Option<PamAnswer>>>(
     }
 }
 
-/// Fails if a user who has signed on earlier is no longer in any of the admitted groups.
+/// Fails if a user who has signed on earlier is no longer in any of the admitted groups, or has become a local administrator.
 pub(crate) async fn check_group(user: &str) -> Result<(), PamVerdict> {
     let name = user.to_owned();
     let is_admitted = spawn_blocking(move || -> Result<bool> {
         let settings = SignOnSettings::load(SETTINGS_FILE.as_ref())?;
         let groups = settings.map(|it| it.group).unwrap_or_default();
-        Ok(groups.is_empty() || look_up(&name, &groups)?.is_member)
+        if groups.is_empty() {
+            return Ok(!admins::includes(&name));
+        }
+        Ok(look_up(&name, &groups)?.is_admitted)
     });
     match timeout(LOOKUP_TIMEOUT, is_admitted).await {
         Ok(Ok(Ok(true))) => Ok(()),
         Ok(Ok(Ok(false))) => {
             let user = runtime::log_name(user);
-            tracing::info!(%user, "the account has left the groups of single sign-on");
+            tracing::info!(%user, "the account has left the groups of single sign-on, or needs one now");
             Err(PamVerdict::Refused)
         }
         _ => Err(PamVerdict::Unavailable),
@@ -142,16 +147,19 @@ pub(super) fn look_up(name: &str, groups: &[String]) -> Result<Lookup> {
         home: user.dir,
         shell: user.shell,
     });
-    let mut is_member = false;
-    if let Some(account) = account.as_ref().filter(|_| !groups.is_empty()) {
-        let own = getgrouplist(&CString::new(account.name.as_str())?, account.group.into())?;
-        // Unlike nix, uzers reads groups of any size.
-        let mut wanted = groups.iter().filter_map(uzers::get_group_by_name);
-        is_member = wanted.any(|group| own.contains(&group.gid().into()));
-    }
+    let is_admitted = match &account {
+        None => false,
+        Some(account) if groups.is_empty() => !admins::includes(&account.name),
+        Some(account) => {
+            let own = getgrouplist(&CString::new(account.name.as_str())?, account.group.into())?;
+            // Unlike nix, uzers reads groups of any size.
+            let mut wanted = groups.iter().filter_map(uzers::get_group_by_name);
+            wanted.any(|group| own.contains(&group.gid().into()))
+        }
+    };
     Ok(Lookup {
         account,
-        is_member,
+        is_admitted,
         first_ordinary_uid: target::first_ordinary_uid(&login_defs),
     })
 }
@@ -204,7 +212,11 @@ mod tests {
         Ok(Lookup {
             account,
             first_ordinary_uid: 1000,
-            is_member: name == "alice" && groups == ["staff"],
+            is_admitted: if groups.is_empty() {
+                name != "admin"
+            } else {
+                name == "alice"
+            },
         })
     }
 
@@ -243,6 +255,7 @@ mod tests {
             ("../alice", NoAccount),
             ("ali\u{202e}ce", NoAccount),
             ("locked", AccountRefused),
+            ("admin", AccountRefused),
             ("busy", Unavailable),
             ("offline", Unavailable),
         ] {
@@ -264,8 +277,8 @@ mod tests {
             assert_eq!(decide(&settings, Accepted, name).await.result(), expected);
         }
         let groups = ["no-such-group", "root"].map(str::to_owned);
-        assert!(look_up("root", &groups).unwrap().is_member);
-        assert!(!look_up("root", &groups[..1]).unwrap().is_member);
+        assert!(look_up("root", &groups).unwrap().is_admitted);
+        assert!(!look_up("root", &groups[..1]).unwrap().is_admitted);
     }
 
     #[tokio::test]

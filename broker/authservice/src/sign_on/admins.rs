@@ -1,25 +1,18 @@
-//! Local accounts with sudo and without a password, as cloud images have them. They are meant for SSH keys, but single
-//! sign-on opens them to any user of the provider who has the same name.
+//! Local accounts with sudo and without a password, as cloud images have them. They are meant for SSH keys, not for any
+//! user of the provider who has the same name.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use proto::{Code, Problem};
 use shim::target::{self, Account};
 use zeroize::Zeroizing;
 
 use crate::shadow::Entry;
 
 /// Reads only local files, so it does not wait for a directory.
-pub(super) fn problem() -> Option<Problem> {
-    let names = find(Path::new("/etc"));
-    let text = format!(
-        "single sign-on opens these local accounts, which have sudo and no password, to the provider's users of the same \
-         names: {}",
-        names.join(", ")
-    );
-    (!names.is_empty()).then(|| Problem::new(Code::SignOnOpensAdmins, text))
+pub(super) fn includes(account: &str) -> bool {
+    find(Path::new("/etc")).iter().any(|name| name == account)
 }
 
 fn find(etc: &Path) -> Vec<String> {
@@ -61,7 +54,6 @@ fn find(etc: &Path) -> Vec<String> {
         .filter(|name| {
             Entry::find_today(&shadow, name).is_some_and(|entry| entry.is_open_without_password())
         })
-        .take(MAX_NAMES)
         .collect()
 }
 
@@ -96,9 +88,6 @@ fn parse_account(line: &str) -> Option<Account> {
         shell: shell.into(),
     })
 }
-
-/// The problem must fit into an answer of the authservice.
-const MAX_NAMES: usize = 8;
 
 #[cfg(test)]
 mod tests {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use nix::unistd::geteuid;
@@ -14,6 +14,8 @@ use runtime::files::{self, cannot};
 use runtime::hex;
 use runtime::sha256;
 use runtime::untrusted_part;
+
+use crate::pam_stack::rule_only_for_passwords;
 
 /// The keys are named after the options of `x2gobroker-setup sign-on`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +52,9 @@ pub struct SignOnSettings {
     /// Version 0.5.0 refuses a file with this key.
     #[serde(skip_serializing_if = "ClaimLookup::is_literal")]
     pub claim_lookup: ClaimLookup,
+    /// Version 0.6.0 refuses a file with this key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waive_access_rules: bool,
 }
 
 /// Where the claims of `require` are looked for.
@@ -208,6 +213,15 @@ impl SignOnSettings {
         }
     }
 
+    /// Describes an access rule of this PAM service that sign-on would get around.
+    pub fn skipped_rule(&self, directories: &[PathBuf], service: &str) -> Option<String> {
+        let module =
+            rule_only_for_passwords(directories, service).filter(|_| !self.waive_access_rules)?;
+        Some(format!(
+            "single sign-on skips the access rule {module} in the auth lines of the PAM service {service}"
+        ))
+    }
+
     /// For comparing brokers. It omits the proxy, which may differ, and the secret, which could be guessed from it.
     pub fn digest(&self) -> String {
         let Self {
@@ -227,6 +241,7 @@ impl SignOnSettings {
             require,
             secret_in_form: _,
             claim_lookup,
+            waive_access_rules: _,
         } = self;
         // Brokers of different versions compare this text.
         let mut text = format!(

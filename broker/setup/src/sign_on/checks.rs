@@ -9,6 +9,7 @@ use broker::config::Config;
 use logins::pam_stack::{SERVICES, uses_sssd};
 use logins::sign_on::{SignOnAttempt, SignOnSettings, helper};
 use pki::http_client;
+use proto::Code;
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
 use provision::Host;
 use runtime::distribution::system_roots;
@@ -34,9 +35,11 @@ pub(super) fn restrictions(settings: &SignOnSettings) -> Result<()> {
 pub(super) async fn factors(host: &Host, config: &Config, settings: &SignOnSettings) -> Result<()> {
     let policy = policy(host, config).await;
     settings.check_factors(&policy.factors)?;
-    if !settings.replaces_factors()
-        && uses_sssd(&SERVICES.map(|folder| host.path(folder)), &policy.service)
-    {
+    let directories = SERVICES.map(|folder| host.path(folder));
+    if let Some(text) = settings.skipped_rule(&directories, &policy.service) {
+        bail!("{text}; {}", Code::SignOnSkipsRule.remedy());
+    }
+    if !settings.replaces_factors() && uses_sssd(&directories, &policy.service) {
         warn(
             "if your directory asks for a second factor through SSSD, single sign-on skips it; in that case, add --acr or --waive-second-factor",
         );
