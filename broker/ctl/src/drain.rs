@@ -44,18 +44,12 @@ pub(crate) struct Options {
 
     /// Deadline of the drain, at most 30 days ahead: a duration (90s, 30m, 2h, 1d), a local time
     /// (18:00, "2026-12-28 18:00") or a timestamp with a time zone (2026-12-01T18:00:00Z).
-    #[arg(long, value_name = "WHEN")]
+    #[arg(long, value_name = "WHEN", requires = "then")]
     deadline: Option<String>,
 
     /// Action to take at the deadline.
-    #[arg(
-        long,
-        value_name = "ACTION",
-        value_enum,
-        requires = "deadline",
-        default_value = "accept"
-    )]
-    then: Then,
+    #[arg(long, value_name = "ACTION", value_enum, requires = "deadline")]
+    then: Option<Then>,
 
     /// Wait until no sessions are running, and show the remaining count. Interrupting the command
     /// does not cancel the drain.
@@ -179,11 +173,6 @@ fn progress(state: Option<&NodeState>) -> Result<Progress> {
 impl Options {
     /// Returns the drain that these options describe.
     pub(crate) fn drain(&self, now: Duration) -> Result<Drain> {
-        let action = match self.then {
-            Then::Accept => AtDeadline::Accept,
-            Then::Suspend => AtDeadline::Suspend,
-            Then::Terminate => AtDeadline::Terminate,
-        };
         if self.reason.chars().count() > MAX_REASON_CHARS {
             note(
                 PROGRAM,
@@ -191,7 +180,12 @@ impl Options {
             );
         }
         let mut drain = Drain::new(&self.reason).with_message(&self.message)?;
-        if let Some(text) = &self.deadline {
+        if let Some((text, then)) = self.deadline.as_ref().zip(self.then) {
+            let action = match then {
+                Then::Accept => AtDeadline::Accept,
+                Then::Suspend => AtDeadline::Suspend,
+                Then::Terminate => AtDeadline::Terminate,
+            };
             let at = when::deadline(text, now).context(
                 "--deadline: expected a duration such as 90s, 30m, 2h or 1d, or a time such as 18:00, \
                  \"2026-12-28 18:00\" or 2026-12-01T18:00:00Z",
@@ -238,8 +232,14 @@ mod tests {
         for (options, expected) in [
             ("", Drain::default()),
             ("--reason disks", Drain::new("disks")),
-            ("--reason disks --deadline 1h", with(AtDeadline::Accept)),
-            ("--reason disks --deadline 18:00", with(AtDeadline::Accept)),
+            (
+                "--reason disks --deadline 1h --then accept",
+                with(AtDeadline::Accept),
+            ),
+            (
+                "--reason disks --deadline 18:00 --then accept",
+                with(AtDeadline::Accept),
+            ),
             ("--message Hi", Drain::default().with_message("Hi").unwrap()),
             (
                 "--reason=disks --deadline=60m --then=suspend",
@@ -261,10 +261,15 @@ mod tests {
             ("--label=", "is not a label"),
             ("--then suspend", "--deadline <WHEN>"),
             ("--then accept", "--deadline <WHEN>"),
+            // That of `leave` ends the sessions, so no default would suit everybody.
+            ("--deadline 1h", "--then <ACTION>"),
             ("--deadline 1h --then reboot", "possible values"),
-            ("--deadline soon", "2026-12-01T18:00:00Z"),
-            ("--deadline 2026-11-28T16:59:59Z", "not in the future"),
-            ("--deadline 31d", "more than 30 days ahead"),
+            ("--deadline soon --then accept", "2026-12-01T18:00:00Z"),
+            (
+                "--deadline 2026-11-28T16:59:59Z --then accept",
+                "not in the future",
+            ),
+            ("--deadline 31d --then accept", "more than 30 days ahead"),
         ] {
             let error = drain(options).unwrap_err();
             assert!(error.contains(expected), "{options}: {error}");
