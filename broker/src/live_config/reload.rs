@@ -40,6 +40,8 @@ pub struct SettingsReloader {
     writing: Writing,
     /// How many checks in a row have found that a program is still writing the session profiles.
     n_waits: u32,
+    /// How many checks in a row have found the session profiles unchanged and closed.
+    n_quiet: u32,
     last_good: LastGood,
     board: Board,
     /// The name of the problems in these files on the board.
@@ -84,6 +86,7 @@ impl SettingsReloader {
             checked_states: [None; 3],
             writing: Writing::new(last_good.marker_of_writer()),
             n_waits: 0,
+            n_quiet: 0,
             last_good,
             board,
             check: format!("configuration {site}"),
@@ -109,7 +112,13 @@ impl SettingsReloader {
         let states = self.states();
         let is_quiet = states == self.checked_states;
         self.checked_states = states;
+        self.n_quiet = if is_quiet {
+            self.n_quiet.saturating_add(1)
+        } else {
+            0
+        };
         if self.writing.is_going_on(&self.profiles_file) {
+            self.n_quiet = 0;
             self.n_waits = self.n_waits.saturating_add(1);
             if self.n_waits == MAX_SILENT_WAITS {
                 self.report_open_file();
@@ -122,6 +131,9 @@ impl SettingsReloader {
             self.read_states = None;
         }
         self.n_waits = 0;
+        if self.n_quiet == EMPTY_CHECKS && self.published.borrow().are_old {
+            self.read_states = None;
+        }
         if is_quiet {
             self.read_if_changed();
         }
@@ -131,6 +143,9 @@ impl SettingsReloader {
     /// later [`Self::check`] reads them.
     fn reload(&mut self) {
         self.read_states = None;
+        if self.states() != self.checked_states {
+            self.n_quiet = 0;
+        }
         if self.writing.is_going_on(&self.profiles_file) {
             self.n_waits = MAX_SILENT_WAITS;
             return self.report_open_file();
@@ -231,7 +246,7 @@ impl SettingsReloader {
             .unwrap_or_default();
         let path = &inifile.session_profiles;
         let (text, mut problems) = match load::read(path) {
-            Ok(file) => match usable_profiles(inifile, &file, &old) {
+            Ok(file) => match usable_profiles(inifile, &file, &old, self.n_quiet >= EMPTY_CHECKS) {
                 Ok(found) => return found,
                 Err(problems) => (file.text, problems),
             },
@@ -283,6 +298,7 @@ fn usable_profiles(
     inifile: &InifileConfig,
     file: &FileText,
     old: &SessionProfiles,
+    may_be_empty: bool,
 ) -> Result<FoundProfiles, Vec<Problem>> {
     let (mut profiles, mut problems) = load::parse_profiles(inifile, file)?;
     let is_missing = |id: &str| old.get(id).is_some() && profiles.get(id).is_none();
@@ -294,9 +310,8 @@ fn usable_profiles(
         if problems.iter().any(Problem::is_error) {
             return Err(problems);
         }
-        if !old.is_empty() {
-            let text = "there is no profile in this file; to have none, write enable = no into \
-                        [broker_inifile]";
+        if !old.is_empty() && !may_be_empty {
+            let text = "there is no profile in this file; if it stays so for a minute, the old profiles are withdrawn";
             problems.push(Problem::wrong_setting(&inifile.session_profiles, text));
             return Err(problems);
         }
@@ -304,7 +319,7 @@ fn usable_profiles(
     problems.extend(effects);
     // A profile that was hidden by an earlier read is no longer among the old ones.
     let are_old = replaces_old || profiles.hide_any();
-    let text = (are_old || !profiles.is_empty()).then(|| file.text.clone());
+    let text = (are_old || !profiles.is_empty() || !old.is_empty()).then(|| file.text.clone());
     Ok(FoundProfiles {
         profiles,
         problems,
@@ -320,7 +335,7 @@ struct FoundProfiles {
     problems: Vec<Problem>,
     /// Whether a profile that was in use can't be used as the file has it, or a profile is hidden.
     are_old: bool,
-    /// The text of the file, if it has or hides profiles.
+    /// The text of the file, if it has, hides or withdraws profiles.
     text: Option<String>,
 }
 
@@ -394,6 +409,9 @@ fn has_lost_header(text: &str, problems: &[Problem], is_missing: impl Fn(&str) -
 
 /// The original reads the file for each request, so operators expect changes to take effect soon.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A file without profiles counts after this many checks. Until then, it may be one step of an edit.
+const EMPTY_CHECKS: u32 = 60;
 
 /// Scripts can ask a directory service for minutes while they write the file.
 const MAX_SILENT_WAITS: u32 = 300;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use runtime::{Board, Clock};
 use tempfile::TempDir;
 
-use super::{MAX_SILENT_WAITS, SettingsReloader};
+use super::{EMPTY_CHECKS, MAX_SILENT_WAITS, SettingsReloader};
 use crate::config::load::Origin;
 use crate::live_config::SettingsWatch;
 
@@ -472,4 +472,26 @@ fn profiles_are_saved_again_after_a_failure() {
     std::fs::remove_dir(&copy).unwrap();
     reloader.reload();
     assert_eq!(std::fs::read_to_string(copy).unwrap(), ONE);
+}
+
+#[test]
+fn file_that_stays_empty_withdraws_all_profiles_for_good() {
+    for emptied in ["", "# closed\n[DEFAULT]\nhost=s1\n"] {
+        let files = Files::new();
+        files.write("profiles", "[a]\nhost=s1\n");
+        let (mut reloader, settings) = files.open();
+        // The time for which the old file was quiet does not count.
+        for _ in 0..2 * EMPTY_CHECKS {
+            reloader.check();
+        }
+        files.write("profiles", emptied);
+        reloader.reload();
+        for _ in 0..EMPTY_CHECKS {
+            reloader.check();
+            assert_eq!(n_profiles(&settings), 1);
+        }
+        reloader.check();
+        assert_eq!(n_profiles(&settings), 0);
+        assert_eq!(n_profiles(&files.open().1), 0);
+    }
 }
