@@ -48,7 +48,7 @@ impl RetireFacts {
         let login_histories: BTreeSet<_> = (config.iter())
             .map(|config| config.mesh.state_directory.as_path())
             .chain([DEFAULT_STATE_DIRECTORY.as_ref()])
-            .map(|directory| directory.join("history"))
+            .flat_map(|directory| ["history", "group-members"].map(|name| directory.join(name)))
             .collect();
         let https = config.and_then(|config| config.http.https);
         Ok(Self {

@@ -69,7 +69,12 @@ impl BrokerSet {
         // Two tasks complete the settings from the files: they look up the names in ACLs, and the
         // servers that labels select.
         let (reloader, settings) = SettingsReloader::open(origin, config, name, self.board.clone());
-        let (listed_names, settings) = ListedNamesResolver::new(settings, name, self.board.clone());
+        let (listed_names, settings) = ListedNamesResolver::new(
+            settings,
+            name,
+            &config.mesh.state_directory,
+            self.board.clone(),
+        );
         parts.add("names in ACLs", listed_names.run(parts.stop_token()));
         let (labelled_hosts, settings) =
             LabelledHosts::new(settings, self.members.clone(), self.services.feed.clone());

@@ -4,12 +4,16 @@
 //! waits for other names than that of its user. Profiles are published together with the meanings of
 //! their names.
 
+mod stored_members;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use logins::{Lookup, LookupPauses, LookupSchedule};
+use proto::Code;
 use runtime::{Board, LogLimit};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -24,6 +28,7 @@ use crate::config::{AccountsConfig, AuthConfig, Config, Mechanism};
 use crate::ini::Problem;
 use crate::live_config::{Settings, SettingsWatch};
 use crate::profiles::{NamesOfKey, SessionProfiles};
+use stored_members::StoredMembers;
 
 /// Publishes the settings with the meanings of all names.
 #[derive(Debug)]
@@ -31,6 +36,7 @@ pub struct ListedNamesResolver {
     settings: SettingsWatch,
     published: watch::Sender<Arc<Settings>>,
     names: Names,
+    stored: StoredMembers,
     board: Board,
     /// The name of the problems with these names on the board.
     check: String,
@@ -53,6 +59,8 @@ struct Names {
     /// The last known members of groups. They always count in deny lists, by name: a directory that is down no longer
     /// lists the groups of local accounts, and a user's lookup can notice that before the group's does.
     last_members: HashMap<Name, BTreeSet<String>>,
+    /// While the directory is down, a group that is not found may have any member.
+    is_directory_down: bool,
     /// Whether a lookup had another result than before.
     have_changed: bool,
     schedule: LookupSchedule,
@@ -66,12 +74,22 @@ type Name = (Kind, Entry);
 impl ListedNamesResolver {
     /// Creates the task. Until it runs, lists deny everybody whom they may mean. `site` is the name of the
     /// broker. Names that mean nobody are reported to the board.
-    pub fn new(settings: SettingsWatch, site: &str, board: Board) -> (Self, SettingsWatch) {
+    pub fn new(
+        settings: SettingsWatch,
+        site: &str,
+        state_directory: &Path,
+        board: Board,
+    ) -> (Self, SettingsWatch) {
+        let stored = StoredMembers::read(state_directory, site);
         let (published, with_names) = watch::channel(Arc::clone(&settings.borrow()));
         let resolver = Self {
             settings,
             published,
-            names: Names::default(),
+            names: Names {
+                last_members: stored.by_name(),
+                ..Names::default()
+            },
+            stored,
             board,
             check: format!("names in ACLs {site}"),
         };
@@ -85,6 +103,7 @@ impl ListedNamesResolver {
 
     /// Returns when the settings end.
     async fn follow(&mut self) {
+        let mut problems = self.board.watch();
         loop {
             let settings = Arc::clone(&self.settings.borrow_and_update());
             self.names
@@ -101,6 +120,10 @@ impl ListedNamesResolver {
                         Ok(()) => break,
                         Err(_closed) => return,
                     },
+                    Ok(is_down) = directory_changes(&mut problems, self.names.is_directory_down) => {
+                        self.names.is_directory_down = is_down;
+                        self.publish(&settings);
+                    }
                     () = self.names.refresh() => {
                         if self.names.have_changed {
                             self.names.have_changed = false;
@@ -112,7 +135,8 @@ impl ListedNamesResolver {
         }
     }
 
-    fn publish(&self, settings: &Settings) {
+    fn publish(&mut self, settings: &Settings) {
+        self.stored.save(&self.names.last_members);
         let mut problems = Vec::new();
         if let Some(backend) = settings.backend("inifile") {
             let lists = backend.profiles.name_lists();
@@ -280,7 +304,12 @@ impl Names {
             let meaning = self.found.get(name);
             match name {
                 (Kind::User, entry) => listed.users.add_user(entry, meaning),
-                (Kind::Group, entry) => listed.groups.add_group(entry, meaning),
+                (Kind::Group, entry) => {
+                    let is_reliable = |meaning: &&Meaning| {
+                        !self.is_directory_down || matches!(meaning, Meaning::Known(_))
+                    };
+                    listed.groups.add_group(entry, meaning.filter(is_reliable));
+                }
             }
         }
         for ((kind, entry), identities) in &self.former {
@@ -306,6 +335,7 @@ impl Default for Names {
             uncertain: HashSet::new(),
             former: HashMap::new(),
             last_members: HashMap::new(),
+            is_directory_down: false,
             have_changed: false,
             schedule: LookupSchedule::new(PAUSES, Instant::now()),
             permits: Arc::new(Semaphore::new(MAX_AT_ONCE)),
@@ -323,6 +353,19 @@ pub async fn problems(config: &Config, profiles: &SessionProfiles) -> Vec<Proble
     problems.extend(names.problems(&config.names, auth));
     problems.extend(names.missed_users(&config.accounts, profiles));
     problems
+}
+
+/// Waits until the board's problems say something else about the directory than `is_down`, and returns that.
+async fn directory_changes(
+    problems: &mut watch::Receiver<Arc<[Problem]>>,
+    is_down: bool,
+) -> Result<bool, watch::error::RecvError> {
+    let has_outage = |all: &Arc<[Problem]>| {
+        all.iter()
+            .any(|problem| problem.code == Code::DirectoryDown)
+    };
+    problems.wait_for(|all| has_outage(all) != is_down).await?;
+    Ok(!is_down)
 }
 
 async fn look_up_one(permits: Arc<Semaphore>, name: Name) -> (Name, nix::Result<Answer>) {

@@ -1,4 +1,4 @@
-use super::{Names, RETRY_INTERVAL};
+use super::{Names, RETRY_INTERVAL, StoredMembers};
 use crate::access::names::{Identity, Meaning};
 use crate::access::system::{Answer, Kind};
 
@@ -127,4 +127,46 @@ async fn members_of_a_vanished_group_stay_in_deny_lists_until_it_is_back() {
     assert_eq!(of_bob(&names), (0, 1));
     names.record(name, Ok(with("ann")));
     assert_eq!(of_bob(&names), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn deny_group_holds_after_a_start_during_an_outage() {
+    let state = tempfile::tempdir().unwrap();
+    let name = (Kind::Group, "staff".into());
+    let start = || {
+        let stored = StoredMembers::read(state.path(), "");
+        let mut names = Names {
+            last_members: stored.by_name(),
+            ..Names::default()
+        };
+        names.wanted.insert(name.clone());
+        (names, stored)
+    };
+    let (mut names, mut stored) = start();
+    let meaning = Meaning::Known(Identity {
+        id: 3000,
+        members: vec!["bob".to_owned()],
+    });
+    names.record(
+        name.clone(),
+        Ok(Answer {
+            meaning,
+            is_certain: true,
+        }),
+    );
+    stored.save(&names.last_members);
+
+    let (mut names, _) = start();
+    names.record(name.clone(), Ok(answer(None)));
+    // The directory may not list all members, so a known outage denies the others, too.
+    for (is_down, expected) in [(false, [true, false]), (true, [true, true])] {
+        names.is_directory_down = is_down;
+        let groups = names.listed().groups;
+        let entries = ["bob", "ann"].map(|user| groups.of_account(&[], &[user]));
+        assert!(entries.iter().all(|entries| entries.certain.is_empty()));
+        assert_eq!(
+            entries.map(|entries| !entries.possible.is_empty()),
+            expected
+        );
+    }
 }
