@@ -56,7 +56,7 @@ impl Labels {
         let found = self.0.get(&condition.key);
         match &condition.value {
             Some(value) => found == Some(value),
-            None => found.is_some() || condition.key == "all",
+            None => found.is_some() || condition.is_all(),
         }
     }
 
@@ -71,6 +71,11 @@ impl Labels {
 }
 
 impl LabelCondition {
+    /// Returns whether this is `all`, which every server fulfils.
+    pub fn is_all(&self) -> bool {
+        self.key == "all" && self.value.is_none()
+    }
+
     /// Parses `KEY=VALUE` or `KEY`.
     pub fn parse(text: &str) -> Result<Self, LabelError> {
         let (key, value) = match text.split_once('=') {

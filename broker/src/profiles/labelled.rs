@@ -1,11 +1,11 @@
 //! Servers that a profile selects by label, such as `host = @gpu`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use proto::{HostNames, Labels, NodeId};
 
 use super::file::SessionProfiles;
-use super::host::ProfileHost;
+use super::host::{HostKey, ProfileHost};
 use super::profile::{Hosts, SessionProfile};
 
 /// A server with labels.
@@ -49,6 +49,7 @@ impl SessionProfiles {
     /// Returns the profiles with the servers that their labels select.
     pub(crate) fn with_labelled(&self, servers: &[LabelledServer]) -> Self {
         let mut all = self.clone();
+        let jump_hosts = self.jump_hosts(servers);
         // Profiles that inherit their hosts go on sharing them.
         let mut known = HashMap::new();
         for (profile, written) in all.profiles.iter_mut().zip(&self.profiles) {
@@ -59,10 +60,11 @@ impl SessionProfiles {
                 .entry(written.host_labels.as_ptr())
                 .or_insert_with(|| {
                     let is_selected = |server: &&LabelledServer| {
+                        let is_jump_host = jump_hosts.contains(server.host.target());
                         written
                             .host_labels
                             .iter()
-                            .any(|it| server.labels.fulfil(it))
+                            .any(|it| server.labels.fulfil(it) && !(it.is_all() && is_jump_host))
                     };
                     let selected = servers.iter().filter(is_selected).map(|it| &it.host);
                     Hosts::new(
@@ -78,6 +80,21 @@ impl SessionProfiles {
         }
         all
     }
+
+    /// Returns the servers that `@all` leaves out, because clients use them to reach the others. They are exposed, and
+    /// have an agent only for the keys. None if no other server would be left.
+    fn jump_hosts<'a>(&self, servers: &'a [LabelledServer]) -> HashSet<&'a str> {
+        let proxies = self
+            .iter()
+            .filter_map(|profile| profile.keys.proxy.as_ref());
+        let named: HashSet<&HostKey> = proxies.map(|proxy| proxy.host.keys().0).collect();
+        let (jump_hosts, others): (Vec<_>, Vec<_>) = servers.iter().partition(|server| {
+            let (name, full_name) = server.host.keys();
+            named.contains(name) || full_name.is_some_and(|name| named.contains(name))
+        });
+        let jump_hosts = jump_hosts.into_iter().filter(|_| !others.is_empty());
+        jump_hosts.map(|server| server.host.target()).collect()
+    }
 }
 
 #[cfg(test)]
@@ -86,6 +103,28 @@ mod tests {
 
     use super::LabelledServer;
     use crate::profiles::SessionProfiles;
+
+    #[test]
+    fn jump_host_gets_no_desktops_unless_it_is_named_or_alone() {
+        let text = "[all]\nhost=@all\n[named]\nhost=gate, @all\n[outside]\nhost=s1\nusesshproxy=true\nsshproxytype=SSH\nsshproxyhost=gate\n";
+        let (profiles, _) = SessionProfiles::parse("profiles", text).unwrap();
+        let servers = ["gate", "s1"].map(|name| {
+            LabelledServer::new(
+                &NodeId::parse(name).unwrap(),
+                &HostNames::default(),
+                &Labels::default(),
+            )
+            .unwrap()
+        });
+        for (n_servers, id, expected) in [
+            (2, "all", "s1"),
+            (2, "named", "gate,s1"),
+            (1, "all", "gate"),
+        ] {
+            let profiles = profiles.with_labelled(&servers[..n_servers]);
+            assert_eq!(profiles.get(id).unwrap().host_names.to_string(), expected);
+        }
+    }
 
     #[test]
     fn labels_add_servers_after_those_of_the_file() {
