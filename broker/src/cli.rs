@@ -5,6 +5,7 @@ mod broker;
 pub mod check;
 mod daemon;
 pub mod detach;
+mod new_refusals;
 pub mod options;
 pub mod privileges;
 pub mod program;

@@ -154,6 +154,7 @@ systemd-tmpfiles --create x2gobroker-daemon.conf || :
 x2gobroker-setup --withdraw-exposed-key || :
 # Version 0.5.0 records the revisions of shared files only for root.
 x2gobroker-setup --publish-revisions || :
+[ $1 -eq 1 ] || x2gobroker new-refusals || :
 # The authservice must not stop before the broker has answered its last clients. They would read "Access denied".
 was_active=
 if [ $1 -gt 1 ] && systemctl is-active --quiet x2gobroker-daemon.service; then

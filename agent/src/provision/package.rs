@@ -8,8 +8,9 @@ use provision::{Change, Executor, Plan, RunOptions};
 use runtime::files::PUBLIC;
 
 use super::server::{PROGRAM, plan_following};
-use super::sshd::DropIns;
+use super::sshd::{DropIns, SshdFacts};
 use super::tuning::{self, TuningFacts};
+use crate::config::RawConfig;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum PackageEvent {
@@ -51,6 +52,13 @@ pub(crate) async fn handle_package_event(
                     "Our settings for sshd may be out of date",
                 );
                 plan.append(drop_ins.plan_reload());
+            }
+            if host.is_local()
+                && let Ok((settings, _warnings)) = RawConfig::read(config)
+                && let Ok(facts) = SshdFacts::read(&host, &settings).await
+                && let Some(note) = facts.note_on_withheld_keys()
+            {
+                plan.warn(note);
             }
             if host.exists(WAS_TUNED) {
                 plan.append_optional(

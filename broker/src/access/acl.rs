@@ -122,6 +122,12 @@ impl Acl {
         }
     }
 
+    /// Returns whether the lists of users or of clients have no entry at all, as after the removal of the last one.
+    pub fn is_emptied(&self) -> bool {
+        (self.users == Some(Rules::default()) && self.groups.is_none())
+            || self.clients == Some(Rules::default())
+    }
+
     /// Returns whether the result depends on the groups of the user, which are unknown. Only then should
     /// the caller look them up and check again.
     pub fn needs_groups(&self, asker: &Asker<'_>) -> bool {

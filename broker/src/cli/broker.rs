@@ -10,7 +10,7 @@ use super::options::{DaemonOptions, RequestOptions, SourceOptions};
 use super::program::{end_service, parse};
 use super::sources::origin;
 use super::terminal::print;
-use super::{check, daemon, ssh};
+use super::{check, daemon, new_refusals, ssh};
 use crate::ini::Problem;
 use crate::telemetry::log::Log;
 
@@ -65,6 +65,9 @@ enum Command {
         #[arg(long, value_name = "DIR", default_value = check::DEFAULT_FILES)]
         default_files: PathBuf,
     },
+    /// For the package scripts.
+    #[command(hide = true)]
+    NewRefusals,
 }
 
 pub fn broker() -> ExitCode {
@@ -104,6 +107,16 @@ pub fn broker() -> ExitCode {
                 }
             });
             end_service(found.and_then(|found| report(&found, json)))
+        }
+        Some(Command::NewRefusals) => {
+            let _log = Log::start("error");
+            let report = origin(&sources, None, false)
+                .map(|origin| new_refusals::report(&origin, check::DEFAULT_FILES.as_ref()));
+            end_service(
+                report
+                    .and_then(|report| print(&report))
+                    .map(|()| ExitCode::SUCCESS),
+            )
         }
         // The options are wrong in SSH mode, too. This prints the reason.
         None => ssh::ssh(),

@@ -18,9 +18,9 @@ use crate::config::{RawConfig, with_port};
 use crate::keys::KeysMode;
 use crate::keys::requested::requested_files;
 use crate::keys::socket::HELPER_ACCOUNT;
-use crate::keys::sshd_settings::Revision;
 use crate::keys::sshd_settings::printed::{OWN_FILE, find_value};
 use crate::keys::sshd_settings::written::Written;
+use crate::keys::sshd_settings::{Revision, Withheld};
 
 pub(crate) struct SshdFacts {
     pub(super) drop_ins: DropIns,
@@ -74,6 +74,20 @@ impl SshdFacts {
             written,
             settings,
         })
+    }
+
+    /// Says who gets no temporary key on this server, if brokers have asked for keys here.
+    pub(crate) fn note_on_withheld_keys(&self) -> Option<String> {
+        let whom = match Revision::read().demands(&self.settings).withheld() {
+            _ if self.requested.is_empty() => return None,
+            Withheld::Nobody => return None,
+            Withheld::Admins => "takes no passwords, so members of sudo, wheel and admin",
+            Withheld::Everybody => "asks for a second factor, so users",
+        };
+        Some(format!(
+            "sshd {whom} get no browser desktop and no autologin here, unless the brokers ask for a second factor or have \
+             keys-may-skip-factors = yes"
+        ))
     }
 
     /// Returns whether these lines would be in force in our files.
