@@ -246,12 +246,8 @@ impl Session {
         let id = self.id.clone();
         let number = self.display.number;
         async move {
-            let mut greeting = std::pin::pin!(agent::host::display::greet(number));
-            let mut answer = timeout(ANSWER_TIMEOUT, &mut greeting).await;
-            if answer.is_err() && read_state(&id) == "SUSPENDING" {
-                answer = timeout(SUSPENDING_TIMEOUT, greeting).await;
-            }
-            if answer.is_ok() {
+            let greeting = agent::host::display::greet(number);
+            if is_answered(greeting, || read_state(&id) == "SUSPENDING").await {
                 pending::<()>().await;
             }
             Hangs
@@ -275,6 +271,22 @@ impl ClientState {
         }
         Self::read(id) == Self::Suspended
     }
+}
+
+/// The time for an answer counts from the end of a suspension, during which x2goagent answers nobody.
+async fn is_answered(greeting: impl Future, is_suspending: impl Fn() -> bool) -> bool {
+    let mut greeting = std::pin::pin!(greeting);
+    let begun = Instant::now();
+    let mut free_since = begun;
+    while free_since.elapsed() < ANSWER_TIMEOUT {
+        if timeout(END_PAUSE, &mut greeting).await.is_ok() {
+            return true;
+        }
+        if is_suspending() {
+            free_since = Instant::now().min(begun + SUSPENDING_TIMEOUT);
+        }
+    }
+    false
 }
 
 /// Returns a line of bash that looks for the program of a command. Only a login shell knows the user's search path.
@@ -365,7 +377,26 @@ const SUSPENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use super::{Clipboard, Pid, Process, Session, restrict_clipboard};
+    use super::{
+        Clipboard, Duration, Instant, Pid, Process, Session, is_answered, restrict_clipboard, sleep,
+    };
+
+    #[tokio::test(start_paused = true)]
+    async fn session_that_has_just_finished_its_suspension_does_not_hang() {
+        for (suspending, answer, expected) in [
+            (0, 14, true),
+            (0, 16, false),
+            (14, 17, true),
+            (29, 32, true),
+            (14, 30, false),
+            (99, 46, false),
+        ] {
+            let [suspending, answer] = [suspending, answer].map(Duration::from_secs);
+            let begun = Instant::now();
+            let found = is_answered(sleep(answer), || begun.elapsed() < suspending).await;
+            assert_eq!(found, expected, "{suspending:?} {answer:?}");
+        }
+    }
 
     #[test]
     fn stricter_clipboard_rule_wins() {
