@@ -217,7 +217,7 @@ impl Config {
             operators: OperatorsConfig::build(raw, http.https.is_some()),
             brokers: brokers::named(raw),
             audit: raw.parse("global", "audit-log", audit_target),
-            keep_history: raw.seconds("global", "keep-history", 0..=366 * 86_400),
+            keep_history: units::keep_history(raw),
             gateway: GatewayConfig::build(raw),
             names: names::names(raw),
             process,
@@ -271,3 +271,4 @@ fn audit_target(text: &str) -> Result<AuditTarget, &'static str> {
 
 #[cfg(test)]
 mod tests;
+mod units;

@@ -72,7 +72,7 @@ const GLOBAL: &[KeyDoc] = &[
     key("verify-ip", "yes or no", "yes", "Bind each AUTHID to a single client address."),
     key("allow-password-change", "yes or no", "no", "Allow users to change their password through PAM. See PASSWORD CHANGES."),
     key("audit-log", "log, off or path", "log", "Destination of the audit log, which records each authentication and each decision as one line of JSON. Records contain no secrets. Their fields are stable, so fail2ban and scripts can parse them. x2gobroker-gateway writes to its log instead of the file."),
-    key("keep-history", "seconds", "0", "How long the broker keeps logins, refusals, placements and changes of servers in its state directory, for the operator page and x2gobrokerctl. They include user names and client addresses. With 0, they are kept only in memory, until the broker stops. x2gobroker-setup(8) sets 7d for a new farm."),
+    key("keep-history", "duration or off", "0", "How long the broker keeps logins, refusals, placements and changes of servers in its state directory, for the operator page and x2gobrokerctl. They include user names and client addresses. Write the unit, as in 7d; a number alone counts as seconds, but only from 86400 on. With 0 or off, they are kept only in memory, until the broker stops. x2gobroker-setup(8) sets 7d for a new farm."),
     key("enable-plain-output", "yes or no", "yes", "Serve X2Go Client at /plain/."),
     key("enable-json-output", "yes or no", "yes", "Serve PyHoca and scripts at /json/."),
     key("enable-uccs-output", "yes or no", "no", "Serve greeters at /uccs/."),
@@ -172,7 +172,7 @@ const MESH: &[KeyDoc] = &[
     key("advertise", "address[:port]", "the address of listen, or else the current source address of the route to the seeds or other members", "Address that other members connect to."),
     key("seeds", "list of hosts", "", "Other brokers of the farm, in addition to those that the CA lists and those that this broker has seen. Needed only if this host's certificate was copied by hand, or if brokers use another port or are behind NAT."),
     key("max-server-cores", "number", "512", "Number of CPU cores in the largest X2Go server. Higher values reported by an agent are capped at this number. Unless you change this key, the largest server counts like the second largest for its share of a burst of logins."),
-    key("max-server-memory", "GB", "8000", "Memory size of the largest X2Go server. Higher values reported by an agent are capped at this size. The rule for shares is the same as for max-server-cores."),
+    key("max-server-memory", "GB", "8000", "Memory size of the largest X2Go server. It may have a unit, as in 768GB or 1.5TiB. Higher values reported by an agent are capped at this size. The rule for shares is the same as for max-server-cores."),
     key("state-directory", "path", DEFAULT_STATE_DIRECTORY, "Directory for persistent state."),
     key("gossip", "lan or local", "lan", "Gossip timing. Use local only for tests on a single machine."),
 ];

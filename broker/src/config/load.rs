@@ -97,11 +97,14 @@ impl Origin {
     }
 }
 
-/// Returns only the problems if one of them is an error.
+/// Returns only the problems if one of them is an error for which there is no safe value.
 fn if_usable(
     (config, problems): (Config, Vec<Problem>),
 ) -> Result<(Config, Vec<Problem>), Vec<Problem>> {
-    if problems.iter().any(Problem::is_error) {
+    let is_fatal = |problem: &Problem| {
+        problem.is_error() && problem.key.as_deref() != Some(super::units::KEEP_HISTORY)
+    };
+    if problems.iter().any(is_fatal) {
         Err(problems)
     } else {
         Ok((config, problems))

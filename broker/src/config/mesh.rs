@@ -52,7 +52,7 @@ impl MeshConfig {
 
     pub(super) fn build(raw: &mut RawConfig<'_>) -> Self {
         let listen = raw.address("mesh", "listen");
-        let memory_gb = raw.number("mesh", "max-server-memory", 1..=1_000_000);
+        let memory_mb = raw.parse("mesh", "max-server-memory", super::units::megabytes);
         Self {
             identity: raw.text("mesh", "identity").into(),
             state_directory: raw.text("mesh", "state-directory").into(),
@@ -67,7 +67,7 @@ impl MeshConfig {
             ),
             capacity_bounds: CapacityBounds {
                 cores: raw.number("mesh", "max-server-cores", 1..=4096),
-                memory_mb: u64::from(memory_gb) * 1000,
+                memory_mb,
             },
         }
     }
