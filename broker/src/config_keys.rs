@@ -277,6 +277,12 @@ pub(crate) fn default_of(section: &str, key: &str) -> &'static str {
 
 /// Returns where a key of `x2gobroker.conf` belongs, for a message about another file.
 pub(crate) fn place_of(key: &str) -> Option<String> {
+    if AGENT_KEYS
+        .split_whitespace()
+        .any(|known| known == key.replace('-', "_"))
+    {
+        return Some("x2gobroker-agentd.toml on each X2Go server".to_owned());
+    }
     // Other keys may be those of clients.
     let has_key = |keys: &[KeyDoc]| key.contains('-') && keys.iter().any(|known| known.name == key);
     let (section, _) = SECTIONS.iter().find(|(_, keys)| has_key(keys))?;
@@ -289,3 +295,7 @@ pub(crate) fn has_free_names(section: &str) -> bool {
         .iter()
         .any(|known| known.name.chars().all(|c| c.is_ascii_uppercase()))
 }
+
+/// The keys of the agent that could pass for those of a profile.
+const AGENT_KEYS: &str = "help_desk idle_session_limit idle_session_limits keys_expiry keys_from labels notice_program skip_steps \
+    suspended_session_limit suspended_session_limit_if_full suspended_session_limits suspended_session_notice xpra_starters";

@@ -545,3 +545,18 @@ fn icon_that_the_page_cannot_show_gets_a_note() {
         }
     }
 }
+
+#[test]
+fn key_of_the_agent_in_a_profile_is_named() {
+    for key in [
+        "idle_session_limit",
+        "suspended-session-limit",
+        "broker-idle-session-limit",
+    ] {
+        let (_, problems) = parse(&format!("[a]\nhost=s1\n{key}=2h\n"));
+        assert!(
+            problems.concat().contains("x2gobroker-agentd.toml"),
+            "{key}: {problems:?}"
+        );
+    }
+}
