@@ -187,7 +187,7 @@ codes! {
     /// The brokers' PAM service has a second factor, but a password alone is enough.
     FactorUnreached = "factor-unreached", Warning, stops_logins: false,
         Always("move the line for passwords that says sufficient into a file, and include that with auth substack");
-    /// Only one broker runs keepalived with a floating address.
+    /// Only one broker runs keepalived with a floating address, or a weight there cannot move it.
     FailoverMissing = "failover-missing", Warning, stops_logins: false,
         Always("set up keepalived on another broker, see /usr/share/doc/x2gobroker-common/docs/brokers.md; if the address is not for clients of the broker, set keep-own = keepalived");
     /// `doctor` could not query any broker.

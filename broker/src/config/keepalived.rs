@@ -1,6 +1,6 @@
 //! The floating addresses that keepalived may give this host. See keepalived.conf(5).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
 use std::path::Path;
 
@@ -29,14 +29,25 @@ pub fn read(root: &Path, own_parts: &[OwnPart]) -> Keepalived {
         is_incomplete: true,
         ..Parsed::default()
     });
-    let addresses = config.addresses.iter().take(MAX_ADDRESSES);
+    let priorities = config.addresses.iter().take(MAX_ADDRESSES);
+    let addresses = priorities.clone().map(|(address, _)| address);
     let held = addresses.clone().filter(|address| is_held(**address));
     Keepalived {
         is_running,
         held: held.map(IpAddr::to_string).collect(),
         addresses: addresses.map(IpAddr::to_string).collect(),
         is_incomplete: config.is_incomplete,
-        lacks_weight: config.checks_readiness && !config.has_weight,
+        lacks_weight: config.checks_readiness && config.weight == 0,
+        weight: if config.checks_readiness {
+            config.weight
+        } else {
+            0
+        },
+        ignores_priority: config.has_nopreempt
+            || (config.has_sync_group && !config.groups_use_weight),
+        priorities: priorities
+            .map(|(address, priority)| (address.to_string(), *priority))
+            .collect(),
     }
 }
 
@@ -57,10 +68,15 @@ fn is_held(address: IpAddr) -> bool {
 
 #[derive(Debug, Default)]
 struct Parsed {
-    addresses: BTreeSet<IpAddr>,
+    /// Each with the priority of its instance.
+    addresses: BTreeMap<IpAddr, u32>,
     is_incomplete: bool,
     checks_readiness: bool,
-    has_weight: bool,
+    /// Without its sign: a bonus for success works like a penalty for failure.
+    weight: u32,
+    has_nopreempt: bool,
+    has_sync_group: bool,
+    groups_use_weight: bool,
 }
 
 /// `host` is the name that lines with `@` compare.
@@ -68,6 +84,8 @@ fn parse(text: &str, host: &str) -> Parsed {
     let mut parsed = Parsed::default();
     let mut variables = BTreeMap::new();
     let mut is_in_list = false;
+    let mut priority = DEFAULT_PRIORITY;
+    let mut of_instance = Vec::new();
     for line in text.lines().filter_map(|line| applying_part(line, host)) {
         if let Some((name, value)) = definition(line) {
             parsed.is_incomplete |= value.ends_with('\\');
@@ -79,20 +97,34 @@ fn parse(text: &str, host: &str) -> Parsed {
         let line = line.replace('{', " { ").replace('}', " } ");
         // An entry begins with its address. Options follow, which can also be addresses.
         let mut begins_entry = true;
-        for word in line.split_whitespace() {
+        let mut words = line.split_whitespace().peekable();
+        while let Some(word) = words.next() {
+            let number = words
+                .peek()
+                .and_then(|next| next.trim_start_matches('-').parse().ok());
             match word {
                 "virtual_ipaddress" | "virtual_ipaddress_excluded" => is_in_list = true,
                 "{" => {}
                 "}" => is_in_list = false,
-                "weight" => parsed.has_weight = true,
+                "vrrp_instance" => (priority, of_instance) = (DEFAULT_PRIORITY, Vec::new()),
+                "priority" => priority = number.unwrap_or(priority),
+                "weight" => parsed.weight = parsed.weight.max(number.unwrap_or_default()),
+                "nopreempt" => parsed.has_nopreempt = true,
+                "vrrp_sync_group" => parsed.has_sync_group = true,
+                "sync_group_tracking_weight" => parsed.groups_use_weight = true,
                 _ if is_in_list && begins_entry => {
                     match word.split('/').next().and_then(|text| text.parse().ok()) {
-                        Some(address) => drop(parsed.addresses.insert(address)),
-                        None => parsed.is_incomplete = true,
+                        Some(address) if of_instance.len() < MAX_ADDRESSES => {
+                            of_instance.push(address);
+                        }
+                        _ => parsed.is_incomplete = true,
                     }
                 }
                 _ => parsed.is_incomplete |= begins_entry && word.starts_with("include"),
             }
+            parsed
+                .addresses
+                .extend(of_instance.iter().map(|address| (*address, priority)));
             begins_entry = word == "{";
         }
     }
@@ -141,6 +173,7 @@ fn is_in_name(character: char) -> bool {
 /// Below the root directory.
 const CONFIG_FILE: &str = "etc/keepalived/keepalived.conf";
 const PID_FILES: [&str; 2] = ["run/keepalived.pid", "run/keepalived/keepalived.pid"];
+const DEFAULT_PRIORITY: u32 = 100;
 /// A farm has one for each broker.
 const MAX_ADDRESSES: usize = 64;
 
@@ -194,7 +227,7 @@ mod tests {
             ("$BLOCK= \\\nvrrp_instance a {", "incomplete"),
         ] {
             let parsed = parse(text, "b1");
-            let mut found = Vec::from_iter(parsed.addresses.iter().map(ToString::to_string));
+            let mut found = Vec::from_iter(parsed.addresses.keys().map(ToString::to_string));
             found.extend(parsed.is_incomplete.then(|| "incomplete".to_owned()));
             assert_eq!(found.join(" "), expected, "{text}");
         }
@@ -221,5 +254,25 @@ mod tests {
         assert!(!read(root.path(), &[OwnPart::Keepalived]).is_running);
         write(CONFIG_FILE, &EXAMPLE.replace("weight", "#"));
         assert!(state().lacks_weight);
+        write("proc/sys/kernel/hostname", "broker1\n");
+        for (more, ignores_priority) in [
+            ("", false),
+            ("vrrp_instance other {\nnopreempt\n}", true),
+            ("vrrp_sync_group both {\n}", true),
+            (
+                "vrrp_sync_group both {\nsync_group_tracking_weight\n}",
+                false,
+            ),
+        ] {
+            write(CONFIG_FILE, &format!("{EXAMPLE}{more}\n"));
+            let state = state();
+            let priorities =
+                ["192.0.2.101", "192.0.2.102"].map(|address| state.priorities[address]);
+            assert_eq!(
+                (state.weight, priorities, state.ignores_priority),
+                (60, [150, 100], ignores_priority),
+                "{more}"
+            );
+        }
     }
 }

@@ -62,15 +62,74 @@ pub(super) fn compare(brokers: &Brokers<'_>) -> Findings {
         ));
     }
     let fragile = names(brokers, |state| state.is_running && state.lacks_weight);
-    if !fragile.is_empty() {
+    let stuck = names(brokers, |state| {
+        state.is_running
+            && state.weight > 0
+            && can_move(brokers, state, state.weight) == Some(false)
+    });
+    for node in stuck {
+        let text = format!(
+            "{node} keeps its floating address when its check of /readyz fails, because keepalived's weight can't move it"
+        );
+        let remedy = "remove that weight from keepalived.conf; it needs priorities that differ by less, and works with neither nopreempt nor a sync group";
+        found.problems.push(
+            Problem::new(Code::FailoverMissing, text)
+                .with_remedy(remedy)
+                .on_host(node),
+        );
+    }
+    let mut running = brokers
+        .values()
+        .filter(|state| state.is_none_or(|state| state.is_running));
+    if !fragile.is_empty()
+        && running.all(|state| {
+            state.and_then(|state| can_move(brokers, state, ADVISED_WEIGHT)) == Some(true)
+        })
+    {
         found.notes.push(format!(
-            "if the check of /readyz fails on all brokers, none keeps a floating address; on {}, add \"weight -60\" to that \
+            "if the check of /readyz fails on all brokers, none keeps a floating address; on {}, add \"weight -{ADVISED_WEIGHT}\" to that \
              vrrp_script in keepalived.conf",
             fragile.join(", ")
         ));
     }
     found
 }
+
+/// Returns whether another broker takes each address of `holder` once its priority is lower by `weight`. None if that is
+/// unknown, or if there is no other candidate.
+fn can_move(brokers: &Brokers<'_>, holder: &Keepalived, weight: u32) -> Option<bool> {
+    let others = brokers
+        .values()
+        .flatten()
+        .filter(|other| other.is_running && !std::ptr::eq(**other, holder));
+    let moves = |address: &String| {
+        let own = *holder.priorities.get(address)?;
+        let rivals = others
+            .clone()
+            .filter(|other| other.addresses.contains(address));
+        let takes_it = |other: &&Keepalived| {
+            let theirs = *other.priorities.get(address)?;
+            Some(!other.ignores_priority && own != OWNER && own < theirs.saturating_add(weight))
+        };
+        rivals
+            .map(takes_it)
+            .collect::<Option<Vec<_>>>()?
+            .into_iter()
+            .max()
+    };
+    holder
+        .addresses
+        .iter()
+        .map(moves)
+        .collect::<Option<Vec<_>>>()?
+        .into_iter()
+        .min()
+}
+
+/// That of the example.
+const ADVISED_WEIGHT: u32 = 60;
+/// No weight changes this priority.
+const OWNER: u32 = 255;
 
 fn fault(brokers: &Brokers<'_>, address: &String) -> Option<Fault> {
     let lists = |state: &Keepalived| state.addresses.contains(address);
@@ -103,7 +162,7 @@ mod tests {
     use super::{Keepalived, compare};
 
     /// A letter is an address, in upper case if the host holds it. `+` says that keepalived runs, `*` that its configuration
-    /// is incomplete, and `!` that it has no weight. `?` is a broker that does not tell.
+    /// is incomplete, `!` that it has no weight, `=` that it has one, `~` that it ignores priorities, and `^` that its own are far higher. `?` is a broker that does not tell.
     fn state(word: &str) -> Option<Keepalived> {
         let letters = |is_wanted: fn(&char) -> bool| {
             let wanted = word.chars().filter(is_wanted);
@@ -115,11 +174,17 @@ mod tests {
             held: letters(char::is_ascii_uppercase),
             is_incomplete: word.contains('*'),
             lacks_weight: word.contains('!'),
+            weight: if word.contains('=') { 60 } else { 0 },
+            ignores_priority: word.contains('~'),
+            priorities: letters(char::is_ascii_alphabetic)
+                .into_iter()
+                .map(|address| (address, if word.contains('^') { 160 } else { 100 }))
+                .collect(),
         })
     }
 
     #[test]
-    fn only_an_address_with_one_candidate_is_a_warning() {
+    fn only_an_address_that_cannot_move_is_a_warning() {
         let both = "warning: only b1 can hold the floating addresses a, b,";
         for (farm, expected) in [
             ("- -", &[][..]),
@@ -144,6 +209,15 @@ mod tests {
             ("+AB +AB", &["several brokers hold"]),
             ("+Ab +ab", &["no broker holds the floating address b"]),
             ("+Ab! +aB", &["if the check of /readyz fails"]),
+            ("+Ab!~ +aB!~", &[]),
+            ("+Ab!^ +aB!", &[]),
+            ("+Ab! +aB! ?", &[]),
+            ("+Ab= +aB=", &[]),
+            ("+Ab=^ +aB=", &["warning: b1 keeps its"]),
+            (
+                "+Ab=~ +aB=~",
+                &["warning: b1 keeps its", "warning: b2 keeps its"],
+            ),
         ] {
             let states = Vec::from_iter(farm.split(' ').map(state));
             let names = ["b1", "b2", "b3"].into_iter();
