@@ -337,7 +337,13 @@ impl Steps {
 
     /// Returns whether the user's home is certainly full or read-only.
     async fn has_unwritable_home(&self, user: &Username) -> bool {
+        let (Some(account), _) = account::look_up(user).await else {
+            return false;
+        };
         let _permit = self.0.probing.acquire().await;
+        if !self.0.folders.may_look_at_home(&account).await {
+            return false;
+        }
         let home = folders::probe(self.0.shim.home(user)).await;
         matches!(
             home.answer(),
@@ -360,9 +366,18 @@ impl Steps {
             results.push(Step::Home.unknown("other users are being checked; try again"));
             return results;
         };
+        // First, because a run of the setuid program would count as a process of the user.
+        let may_look = self.0.folders.may_look_at_home(&account).await;
+        let home = async {
+            if may_look {
+                shim.home(user).await
+            } else {
+                Ok(FolderState::Hidden)
+            }
+        };
         let (ages, home) = tokio::join!(
             folders::probe(shim.account_ages(user)),
-            folders::probe(shim.home(user))
+            folders::probe(home)
         );
         let mut failure = None;
         if home.answer() == Some(&FolderState::Usable) {

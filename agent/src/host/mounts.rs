@@ -21,6 +21,8 @@ pub(crate) struct Mounts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Mount {
     Disk,
+    /// A program answers for it, and may be an automounter.
+    Fuse,
     /// Any other file system. A look at it may hang.
     Other,
     /// A file system is mounted here at the next access.
@@ -107,6 +109,7 @@ fn parse_mount(line: &str) -> Option<(PathBuf, Mount)> {
             Mount::IndirectAutomount
         }
         ["autofs", ..] => Mount::DirectAutomount,
+        [kind, ..] if kind.split('.').next() == Some("fuse") => Mount::Fuse,
         [_, source, ..] if source.starts_with("/dev/") => Mount::Disk,
         _ => Mount::Other,
     };

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use logins::pam_stack::{SERVICES, creates_homes};
+use nix::unistd::User;
 use proto::{Code, Step, StepResult, Username};
 use runtime::locked;
 use shim::folder_state::FolderState;
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 
 use super::homes::HomeMounts;
 use super::limit::STEP_TIMEOUT;
+use super::process_limit::count_tasks;
 use crate::config::Config;
 use crate::host;
 use crate::inventory::Backend;
@@ -107,6 +109,16 @@ impl Folders {
         });
         let faults = timeout(STEP_TIMEOUT, faults).await.ok()???;
         Some(Step::Home.failed(Code::HomeNotMounted, Vec::from_iter(faults).join(", ")))
+    }
+
+    /// Returns false while a look at a user's home could keep the login from mounting it, or if that is unknown.
+    pub(super) async fn may_look_at_home(&self, account: &User) -> bool {
+        self.mounts.refresh().await;
+        let (account, mounts) = (account.clone(), self.mounts.clone());
+        let is_safe = host::look(move || {
+            !mounts.mounts_on_access(&account.dir) || count_tasks(account.uid.as_raw()) > 0
+        });
+        matches!(timeout(STEP_TIMEOUT, is_safe).await, Ok(Some(true)))
     }
 
     /// Returns a failure if a home that was not found is one for the automounter.

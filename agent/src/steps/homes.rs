@@ -45,6 +45,17 @@ impl HomeMounts {
         Some(Step::Home.failed(Code::HomeNotMounted, why))
     }
 
+    /// Returns whether a look at a home could start a mount. That can need the user's login, and the automounter remembers a
+    /// failure for a minute. Blocks briefly.
+    pub(super) fn mounts_on_access(&self, home: &Path) -> bool {
+        let mounts = Arc::clone(&locked(&self.0).mounts);
+        match mounts.find(home) {
+            Some((_, Mount::IndirectAutomount | Mount::DirectAutomount)) => true,
+            Some((point, Mount::Fuse)) => point != home,
+            _ => false,
+        }
+    }
+
     /// Returns a failure if a home is missing although the automounter should have mounted it. PAM can't create it there.
     pub(super) fn check_missing_home(&self, home: &Path) -> Option<StepResult> {
         let mounts = Arc::clone(&locked(&self.0).mounts);
@@ -131,6 +142,30 @@ mod tests {
         tokio::time::advance(REMEMBERED).await;
         with(&homes, &[automounter]);
         assert_eq!(homes.fault(folder, Usable), None);
+    }
+
+    #[test]
+    fn home_that_is_not_mounted_yet_is_left_alone() {
+        let automounter = "/home rw - autofs auto.home rw,indirect";
+        for (mounts, expected) in [
+            (&["/ rw - ext4 /dev/vda rw"][..], false),
+            (&["/home rw - nfs4 files:/home rw"], false),
+            (&[automounter], true),
+            (&[automounter, "/home/ben rw - cifs //files/ben rw"], true),
+            (&[automounter, "/home/ann rw - cifs //files/ann rw"], false),
+            (&["/home/ann rw - autofs systemd-1 rw,direct"], true),
+            (&["/home rw - fuse /dev/fuse rw"], true),
+            (&["/home rw - fuse.glusterfs files:/home rw"], true),
+            (&["/home/ann rw - fuse.sshfs files: rw"], false),
+        ] {
+            let homes = HomeMounts::default();
+            with(&homes, mounts);
+            assert_eq!(
+                homes.mounts_on_access("/home/ann".as_ref()),
+                expected,
+                "{mounts:?}"
+            );
+        }
     }
 
     #[tokio::test]
