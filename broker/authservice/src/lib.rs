@@ -29,6 +29,7 @@ mod failure_counters;
 pub mod gateway;
 mod hardening;
 pub mod pam;
+mod password_changes;
 mod peer;
 pub mod proofs;
 mod refusals;

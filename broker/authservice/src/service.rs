@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use logins::ended_logins::changed_passwords_file;
 use logins::pam_stack::CODE_SEPARATOR_FILE;
 use proto::v1::{self, ProofBasis, ProofRequest};
 use proto::{Code, MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamRefusal, PamVerdict, Problem};
@@ -22,6 +23,7 @@ use zeroize::Zeroizing;
 use crate::conversation::Conversations;
 use crate::dialogue::{self, Dialogue, QUICK};
 use crate::gateway::{Gateway, Right};
+use crate::password_changes::PasswordChanges;
 use crate::peer;
 use crate::proofs::{LoginStart, Proofs, Refusal};
 use crate::refusals::{Refusals, account_of};
@@ -43,6 +45,7 @@ struct Service {
     xpra: Arc<XpraSessions>,
     gateway: Arc<Gateway>,
     refusals: Arc<Refusals>,
+    password_changes: PasswordChanges,
     sign_on: Arc<SignOn>,
     passwords: Arc<RequestQueue>,
     /// Checks of accounts, which open desktops repeat. They never delay a password.
@@ -101,12 +104,16 @@ pub async fn run(
         xpra: Arc::default(),
         gateway: Arc::new(gateway),
         refusals: Arc::new(Refusals::new()),
+        password_changes: PasswordChanges::new(changed_passwords_file(&socket.path), socket.group),
         passwords: RequestQueue::new(MAX_QUEUED, at_once),
         rechecks: RequestQueue::new(MAX_QUEUED / 2, at_once.div_ceil(2)),
         waiting_logins: Arc::new(waiting_logins),
         running: TaskTracker::new(),
         stop: stop.clone(),
     };
+    let watching = service.password_changes.clone().watch();
+    let watching = stop.clone().run_until_cancelled_owned(watching);
+    service.running.spawn(watching);
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     while let Some((stream, peer)) = stop.run_until_cancelled(socket.listener.accept()).await {
         let uid = peer.uid();
@@ -194,6 +201,9 @@ impl Service {
                 }
                 _ => self.without_password(request, passed_socket).await,
             });
+        }
+        if question.account_check == AccountCheck::Unspecified {
+            self.password_changes.wait_for_next_login().await;
         }
         let asked_at = Instant::now();
         let person = passed_socket.and_then(|file| dialogue::socket_of(file).ok());

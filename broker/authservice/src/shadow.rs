@@ -15,6 +15,17 @@ pub(crate) fn is_closed(user: &str) -> bool {
     matches!(Entry::read(name), Ok(Some(entry)) if entry.is_closed())
 }
 
+/// Returns the name of each account, and its hash if a password opens it. Leaves out a line that is cut off before
+/// the end of its hash.
+pub(crate) fn hashes(shadow: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+    shadow.split(|byte| *byte == b'\n').filter_map(|line| {
+        let mut fields = line.split(|byte| *byte == b':');
+        let (name, hash, _rest) = (fields.next()?, fields.next()?, fields.next()?);
+        let is_usable = hash.len() >= SHORTEST_HASH && !matches!(hash, [b'!' | b'*', ..]);
+        Some((name, is_usable.then_some(hash)))
+    })
+}
+
 /// What the line of an account says about logins.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Entry {
@@ -26,7 +37,7 @@ impl Entry {
     /// Also works in a prompt of a PAM module that has taken the user's ID, as pam_google_authenticator does.
     pub(crate) fn read(name: &str) -> io::Result<Option<Self>> {
         let previous = setfsuid(Uid::from_raw(0));
-        let shadow = std::fs::read("/etc/shadow");
+        let shadow = std::fs::read(SHADOW);
         setfsuid(previous);
         Ok(Self::find_today(&Zeroizing::new(shadow?), name))
     }
@@ -63,6 +74,8 @@ impl Entry {
             || matches!(self.password.as_slice(), [b'!', hash @ ..] if hash.len() >= SHORTEST_HASH)
     }
 }
+
+pub(crate) const SHADOW: &str = "/etc/shadow";
 
 /// That of DES.
 const SHORTEST_HASH: usize = 13;

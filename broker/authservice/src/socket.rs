@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, lchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use nix::unistd::{Group, User, getegid, setegid};
@@ -13,6 +13,7 @@ use runtime::socket::LocalSocket;
 pub struct Socket {
     /// Accepts connections.
     pub(crate) listener: LocalSocket,
+    pub(crate) path: PathBuf,
     /// The group whose processes may send requests. Those of root may, too.
     pub(crate) group: u32,
 }
@@ -41,6 +42,7 @@ impl Socket {
         }
         Ok(Self {
             listener,
+            path: path.to_owned(),
             group: group.gid.as_raw(),
         })
     }

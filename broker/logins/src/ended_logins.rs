@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::mem::discriminant;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::{BrokerUser, LoginFacts, normal_form};
 use tokio::sync::watch;
@@ -130,17 +132,7 @@ impl EndedLogins {
         path: PathBuf,
         stop: CancellationToken,
     ) -> Result<impl Future<Output = ()> + use<>, FileError> {
-        for line in files::read_optional(&path)?.lines() {
-            match line
-                .split_once(' ')
-                .map(|(until, user)| (until.parse(), user))
-            {
-                Some((Ok(until), user)) => self.learn(Scope::parse(user), until),
-                _ => {
-                    warn!(path = %path.display(), line, "a line about ended logins is not understood");
-                }
-            }
-        }
+        self.learn_lines(&files::read_optional(&path)?, &path);
         let mut times = self.watch();
         Ok(async move {
             loop {
@@ -164,6 +156,62 @@ impl EndedLogins {
             }
         })
     }
+
+    /// Until `stop`, adds what the authservice lists in its [`changed_passwords_file`].
+    pub async fn follow(self, path: PathBuf, stop: CancellationToken) {
+        let following = async {
+            let mut known = None;
+            loop {
+                let (this, path) = (self.clone(), path.clone());
+                let reading = tokio::task::spawn_blocking(move || {
+                    let state = files::file_state(&path);
+                    if state.is_some() && state != known {
+                        this.learn_changed_passwords(&path);
+                    }
+                    state
+                });
+                known = reading.await.unwrap_or_default();
+                tokio::time::sleep(FOLLOW_INTERVAL).await;
+            }
+        };
+        stop.run_until_cancelled(following).await;
+    }
+
+    fn learn_changed_passwords(&self, path: &Path) {
+        let read = files::read(path, |file| match file.uid() {
+            0 => Ok(()),
+            _ => Err(FileError::new(format!(
+                "root does not own {}",
+                path.display()
+            ))),
+        });
+        match read {
+            Ok(text) => self.learn_lines(&String::from_utf8_lossy(&text), path),
+            Err(error) => {
+                let error = chain_text(&error);
+                warn!(error, "changed passwords end no logins");
+            }
+        }
+    }
+
+    fn learn_lines(&self, text: &str, path: &Path) {
+        for line in text.lines() {
+            match line
+                .split_once(' ')
+                .map(|(until, user)| (until.parse(), user))
+            {
+                Some((Ok(until), user)) => self.learn(Scope::parse(user), until),
+                _ => {
+                    warn!(path = %path.display(), line, "a line about ended logins is not understood");
+                }
+            }
+        }
+    }
+}
+
+/// Returns the file in which the authservice at this socket lists the changes in `/etc/shadow`, as lines `TIME USER`.
+pub fn changed_passwords_file(authservice_socket: &Path) -> PathBuf {
+    authservice_socket.with_extension("changed-passwords")
 }
 
 impl Login {
@@ -212,6 +260,9 @@ impl Login {
         ends.any(|until| *until >= self.first)
     }
 }
+
+/// An unchanged file costs one system call.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Beyond this, the oldest entry is dropped. More than operators and new passwords end while an AUTHID is valid.
 const MAX_USERS: usize = 10_000;

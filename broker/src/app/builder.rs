@@ -139,6 +139,9 @@ impl Builder<'_> {
             .keep_in(file, parts.stop_token())?;
         parts.add("ended logins", storing);
         let ended = authenticator.shared().ended.list.clone();
+        let changes = logins::ended_logins::changed_passwords_file(&config.authservice_socket);
+        let following = ended.clone().follow(changes, parts.stop_token());
+        parts.add("changed passwords", following);
         let telling = tell_agents(feed.clone(), ended, clock.clone(), parts.stop_token());
         parts.add("ended logins at agents", telling);
         let storing = authenticator

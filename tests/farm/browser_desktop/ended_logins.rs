@@ -13,19 +13,22 @@ const ENDED: bool = false;
 
 /// A user, what happens to them, and what becomes of their desktop, its cookie, another AUTHID, and the temporary key.
 #[rustfmt::skip]
-const TABLE: [(&str, Event, [bool; 4]); 6] = [
+const TABLE: [(&str, Event, [bool; 4]); 7] = [
     ("user001", Event::Logout,        [ENDED, ENDED, KEPT,  KEPT]),
     ("user002", Event::NewPassword,   [ENDED, ENDED, ENDED, ENDED]),
     ("user003", Event::Operator,      [ENDED, ENDED, ENDED, ENDED]),
     ("user004", Event::Lock,          [ENDED, ENDED, ENDED, ENDED]),
     ("user005", Event::PamRefuses,    [ENDED, ENDED, KEPT,  KEPT]),
     ("user006", Event::DirectoryLoss, [KEPT,  KEPT,  KEPT,  KEPT]),
+    ("user007", Event::PasswordReset, [ENDED, ENDED, ENDED, ENDED]),
 ];
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Logout,
     NewPassword,
+    /// By root, on the broker that gets no further request of the user.
+    PasswordReset,
     Operator,
     Lock,
     /// A rule of the account step, which may be for one address.
@@ -122,6 +125,7 @@ impl Event {
                     format!("task=setpass&user={user}&password=pw-{user}&newpass=An0ther-one");
                 ask(site, BROKER, &form)
             }
+            Self::PasswordReset => site.script(BROKER, &format!("echo {user}:other | chpasswd")),
             Self::Operator => operate_farm(&site.lab, &["end-logins", &user.to_uppercase()]),
             Self::Lock => site.script(B2, &format!("passwd -l {user}")),
             Self::PamRefuses => site.script(B2, &format!("echo {user} >/etc/refused")),

@@ -13,12 +13,14 @@ use std::time::{Duration, Instant};
 use broker::auth::authid::{Draft, begin};
 use broker::auth::pam::{Pam, PamError};
 use broker::config::Mechanism;
+use logins::ended_logins::{EndedLogins, Login, changed_passwords_file};
 use pki::{FarmName, IssueRequest, NodeName, Role};
 use proto::{
     AccountCheck, BrokerUser, Dialogue, LoginProof, PamAnswer, PamQuestion, PamRefusal, PamVerdict,
     Secret, v1,
 };
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use runtime::Clock;
 use site::{ALL_BYTES, PamSite, change, raw};
@@ -425,6 +427,38 @@ fn lock_or_reset_after_the_password_refuses_the_login() {
             "{edit}"
         );
     }
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn new_password_in_the_file_ends_only_earlier_logins() {
+    let mut site = PamSite::start(&[]);
+    // Proofs have whole seconds.
+    let second = || Clock::system().since_epoch().as_secs() * 1000;
+    assert_eq!(
+        ask(&site.pam(), "alice", "pw-alice").await,
+        PamVerdict::Granted
+    );
+    let before = second();
+    site.set_password("alice", "other");
+    assert_eq!(
+        ask(&site.pam(), "alice", "other").await,
+        PamVerdict::Granted
+    );
+    let after = second();
+    site.kill();
+    site.set_password("napping", "other");
+    site.restart();
+
+    let ended = EndedLogins::default();
+    let list = changed_passwords_file(&site.socket());
+    let _following = tokio::spawn(ended.clone().follow(list, CancellationToken::new()));
+    let while_stopped = Login::of_user("napping", before);
+    let waiting = tokio::time::timeout(Duration::from_secs(20), ended.wait_for_end(&while_stopped));
+    waiting.await.unwrap();
+    let logins = [("alice", before), ("alice", after), ("sleepy", before)];
+    let found = logins.map(|(user, first)| ended.has_ended(&Login::of_user(user, first)));
+    assert_eq!(found, [true, false, false]);
 }
 
 #[tokio::test]

@@ -88,6 +88,14 @@ impl PamSite {
         self.dir.path().join("etc").join(name)
     }
 
+    /// Replaces the hash of `pw-USER`.
+    pub(crate) fn set_password(&self, user: &str, password: &str) {
+        let old = hash(format!("pw-{user}").as_bytes());
+        let shadow = fs::read_to_string(self.etc("shadow")).unwrap();
+        let shadow = shadow.replace(&old, &hash(password.as_bytes()));
+        fs::write(self.etc("shadow"), shadow).unwrap();
+    }
+
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log")).unwrap()
     }
@@ -291,6 +299,7 @@ fn run(dir: &Path, options: &Vec<String>, log: &str) -> Child {
         .arg(dir.join("socket"))
         .args(options);
     let command = command
+        .env("STATE_DIRECTORY", dir)
         .stdin(Stdio::null())
         .stdout(log.try_clone().unwrap());
     command.stderr(log).spawn().unwrap()
