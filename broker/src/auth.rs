@@ -302,6 +302,11 @@ impl Authenticator {
         if of_peer == Err(WhyDenied::Closed) {
             return Err(report.denied(CheckedBy::Kernel, WhyDenied::Closed));
         }
+        if let Some(peer) = &peer
+            && Box::pin(self.has_connection_ended(peer)).await
+        {
+            return Err(report.denied(CheckedBy::Kernel, WhyDenied::Ended));
+        }
         let issued = match step {
             Step::LetIn => {
                 report.granted(CheckedBy::Nothing);
@@ -340,6 +345,17 @@ impl Authenticator {
             // SSH logins work without an authservice, but agents must not act for an unchecked account.
             proof: issued.proof.filter(|_| of_peer.is_ok()),
         })
+    }
+
+    /// An SSH connection is a login, too: it needs no further password.
+    async fn has_connection_ended(&self, peer: &LocalPeer) -> bool {
+        let ended = &self.parts.shared.ended;
+        match peer.since {
+            Some(since) => ended
+                .list
+                .has_ended(&ended.login_of_user(peer.user(), since).await),
+            None => false,
+        }
     }
 
     /// Checks the password, unless the mechanism needs none, and issues the first AUTHID of a login.

@@ -53,8 +53,8 @@ A session broker for X2Go without a central server.
 Summary: X2Go session broker
 Requires: x2gobroker-common >= %{version}-%{release}
 Requires(pre): systemd
-Recommends: openssh-clients
-Suggests: js-jquery, systemd-pam, xpra
+Recommends: openssh-clients, systemd-pam
+Suggests: js-jquery, xpra
 Provides: x2gobroker = %{version}, x2gobroker-authservice = %{version}
 Provides: x2gobroker-loadchecker = %{version}, x2gobroker-ssh = %{version}, x2gobroker-wsgi = %{version}
 Obsoletes: x2gobroker < 0.1, x2gobroker-authservice < 0.1, x2gobroker-loadchecker < 0.1, x2gobroker-ssh < 0.1, x2gobroker-wsgi < 0.1

@@ -54,6 +54,8 @@ pub struct PamAnswer {
     pub prompt: Option<Prompt>,
     /// The answer to a question about single sign-on.
     pub sign_on: Option<Box<v1::SignOnAnswer>>,
+    /// The answer to a question about an SSH connection.
+    pub ssh_connection: Option<Box<v1::SshConnection>>,
 }
 
 /// Why a message can't be encoded or decoded.
@@ -134,6 +136,7 @@ impl PamAnswer {
             has_code_separator: self.has_code_separator,
             policy: self.policy.as_deref().cloned(),
             prompt: self.prompt.clone().map(Into::into),
+            ssh_connection: self.ssh_connection.as_deref().cloned(),
             sign_on: self.sign_on.as_deref().cloned(),
         };
         message.encode_to_vec()
@@ -157,6 +160,7 @@ impl PamAnswer {
             has_code_separator: message.has_code_separator,
             policy: message.policy.map(Box::new),
             prompt: message.prompt.map(Into::into),
+            ssh_connection: message.ssh_connection.map(Box::new),
             sign_on: message.sign_on.map(Box::new),
         })
     }
@@ -206,6 +210,7 @@ impl From<PamVerdict> for PamAnswer {
             has_code_separator: false,
             policy: None,
             prompt: None,
+            ssh_connection: None,
             sign_on: None,
         }
     }

@@ -78,6 +78,18 @@ fn check_ssh_clients(lab: &Lab, operator: &Booted<'_>) {
         on_client("grep -c '^desktops ' ~desk/.ssh/known_hosts"),
         "1\n"
     );
+
+    let key = on_client("ssh-keygen -q -t ed25519 -N '' -f /run/key; cat /run/key.pub");
+    let let_in = format!("mkdir -p ~bob/.ssh; echo '{key}' >>~bob/.ssh/authorized_keys");
+    shell(
+        operator,
+        &format!("usermod -aG x2gobroker-users bob; {let_in}"),
+    );
+    on_client(
+        "ssh -i /run/key -o StrictHostKeyChecking=no bob@broker1 SSH_CLIENT=192.0.2.7 x2gobroker-ssh --task listsessions",
+    );
+    let real = format!("bob logged in from {}", Lab::address(CLIENT_HOST));
+    wait_for_text(operator, "x2gobrokerctl explain bob 2>&1 || :", &real);
 }
 
 /// Setup has turned the history on, because the farm is new.

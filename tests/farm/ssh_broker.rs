@@ -4,7 +4,7 @@ use tests::lab::{CLIENT_HOST, ClientRelease, Desktop, HostName, Lab, Login, pass
 use tests::process::Process;
 use tests::wait::{Progress, now, wait_until};
 
-use crate::mesh::program;
+use crate::mesh::{operate_farm, program};
 use crate::site::{BROKER, LabSite, Setup};
 
 const S1: HostName = HostName::server(1);
@@ -78,6 +78,62 @@ fn front_end_opens_when_its_group_appears() {
     assert!(refused.contains("exit status: 126"), "{refused}");
 }
 
+/// These hosts have no logind, so the address is unknown.
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn open_ssh_connection_is_a_login_that_ends() {
+    let site = LabSite::up(Setup {
+        servers: 1,
+        profiles: "[farm]\nhost=s1\nbroker-session-autologin=true\n[office]\nhost=s1\nacl-clients-allow=192.0.2.0/24, 127.0.0.1\n",
+        ssh: true,
+        ..Setup::default()
+    });
+    let lab = &site.lab;
+    let _sshd = start_sshd(lab);
+    let public = &make_key(lab);
+    let [alice, bob] = ["alice", "bob"].map(|user| Person { user, public });
+    alice.let_in(lab, "");
+    bob.let_in(lab, &format!("command=\"{SSH}\",restrict "));
+    let list = format!("{SSH} --task listsessions");
+    for claim in ["", "SSH_CLIENT=192.0.2.7", "env -i"] {
+        let answer = alice.run(lab, &format!("{claim} {list}")).unwrap();
+        assert!(
+            answer.contains("[farm]") && !answer.contains("[office]"),
+            "{claim}: {answer}"
+        );
+    }
+
+    let selected = alice
+        .run(lab, &format!("{SSH} --task selectsession --sid farm"))
+        .unwrap();
+    let keys = site.script(
+        S1,
+        "/usr/lib/x2go/x2gobroker-authorizedkeys alice; cat ~alice/.x2go/authorized_keys || :",
+    );
+    assert!(
+        keys.contains(" AAAA") && !keys.contains("from="),
+        "{selected}{keys}"
+    );
+
+    let ssh = |user: &str, rest: &str| {
+        let line = format!("ssh -i {KEY} -S /tmp/to-{user} {user}@broker1 {rest}");
+        lab.exec(CLIENT_HOST, "desk", &["sh", "-c", &line]).unwrap()
+    };
+    let list_again = |user| ssh(user, &format!("{list} 2>&1"));
+    let is_ended = |user| list_again(user).contains("your login has been ended");
+    for user in ["alice", "bob"] {
+        ssh(user, "-MNf </dev/null >/dev/null 2>&1");
+    }
+    operate_farm(lab, &["end-logins", "bob"]);
+    assert!(is_ended("bob"));
+    assert!(list_again("alice").contains("[farm]"));
+    site.script(BROKER, "echo alice:other | chpasswd");
+    wait_until(|| Progress::when(is_ended("alice"), || list_again("alice")));
+    for person in [alice, bob] {
+        assert!(person.run(lab, &list).unwrap().contains("[farm]"));
+    }
+}
+
 fn check_access_control(site: &LabSite, [alice, bob, carol]: [&Person<'_>; 3]) {
     let list = format!("{SSH} --user alice --task listsessions");
     let begun = now();
@@ -136,8 +192,6 @@ fn session_runs(
     site.wait_until_logged(BROKER, &["client event", &session.id]);
     let asked = site.logged(BROKER, &["request over SSH", "selectsession", user]);
     assert!(!asked.is_empty());
-    let from = Lab::address(CLIENT_HOST).to_string();
-    assert!(asked.iter().all(|line| line.contains(&from)), "{asked:?}");
     drop(desktop);
     let end = ["x2goterminate-session", session.id.as_str()];
     site.lab.exec(S1, user, &end).unwrap();

@@ -37,6 +37,7 @@ pub mod service;
 mod shadow;
 mod sign_on;
 pub mod socket;
+mod ssh_connection;
 mod system_accounts;
 pub mod waiting_logins;
 mod xpra;

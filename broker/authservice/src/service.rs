@@ -29,6 +29,7 @@ use crate::proofs::{LoginStart, Proofs, Refusal};
 use crate::refusals::{Refusals, account_of};
 use crate::sign_on::{self, SignOn};
 use crate::socket::Socket;
+use crate::ssh_connection::connection_at;
 use crate::waiting_logins::{WaitingLogin, WaitingLogins};
 use crate::xpra::{self, XpraSessions};
 use proto::AccountCheck;
@@ -199,6 +200,7 @@ impl Service {
                 ProofBasis::SignOn => {
                     Box::pin(self.answer_sign_on(&question, request, client_stream)).await
                 }
+                ProofBasis::SshConnection => describe_connection(passed_socket).await,
                 _ => self.without_password(request, passed_socket).await,
             });
         }
@@ -496,6 +498,18 @@ impl Service {
                 warn!(error, "no proof of a login could be issued");
             })
             .ok()
+    }
+}
+
+async fn describe_connection(socket: Option<OwnedFd>) -> PamAnswer {
+    let reading = tokio::task::spawn_blocking(move || {
+        connection_at(&socket?)
+            .inspect_err(|error| debug!(%error, "an SSH connection can't be examined"))
+            .ok()
+    });
+    PamAnswer {
+        ssh_connection: reading.await.ok().flatten().map(Box::new),
+        ..PamVerdict::Refused.into()
     }
 }
 

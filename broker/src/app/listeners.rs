@@ -14,6 +14,7 @@ use tracing::{info, warn};
 
 use super::brokers::{AddedBroker, BrokerSet};
 use crate::access::accounts::Accounts;
+use crate::auth::pam::Pam;
 use crate::config::Config;
 use crate::frontend::https::sites::Sites;
 use crate::frontend::https::{ConnectionLimits, HttpServer};
@@ -105,6 +106,7 @@ fn bind_ssh(
     let frontend = SshFrontend {
         broker,
         accounts,
+        pam: Pam::new(&config.authservice_socket).within(SshFrontend::AUTHSERVICE_TIMEOUT),
         magic_user: config.process.user.clone(),
     };
     Ok(Some((socket, frontend)))

@@ -175,6 +175,23 @@ impl Pam {
         answer.proof.ok_or(PamError::NoProof)
     }
 
+    /// Asks when and from where the user at the other end of a local socket has logged in.
+    pub(crate) async fn ssh_connection(
+        &self,
+        peer: BorrowedFd<'_>,
+    ) -> Result<v1::SshConnection, PamError> {
+        let request = v1::ProofRequest {
+            basis: v1::ProofBasis::SshConnection.into(),
+            ..v1::ProofRequest::default()
+        };
+        let question = PamQuestion {
+            proof: Some(request),
+            ..PamQuestion::default()
+        };
+        let answer = self.send(question, Some(peer)).await?;
+        Ok(*answer.ssh_connection.unwrap_or_default())
+    }
+
     /// Asks where a single sign-on begins, and what keeps it from working.
     pub async fn describe_sign_on(&self) -> Result<PamAnswer, PamError> {
         let request = v1::ProofRequest {

@@ -25,6 +25,8 @@ pub struct LocalPeer {
     pub(super) is_owner: bool,
     /// The socket, with which the authservice can identify the user, too.
     pub(crate) socket: Option<Arc<OwnedFd>>,
+    /// When the user has logged in at sshd, in milliseconds since 1970.
+    pub(crate) since: Option<u64>,
 }
 
 impl<A: Into<ClientAddress>> From<A> for Source {
@@ -51,6 +53,7 @@ impl LocalPeer {
             user: BrokerUser::parse(user)?,
             is_owner: user == account,
             socket: None,
+            since: None,
         })
     }
 

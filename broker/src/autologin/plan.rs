@@ -67,7 +67,7 @@ impl<'a> Plan<'a> {
             key,
             client: match self.proxy() {
                 Some(_) => None,
-                None => Some(client),
+                None => bindable(client),
             },
             file: file_of_profile.unwrap_or(&self.config.file).clone(),
             life: self.config.life,
@@ -94,11 +94,16 @@ impl<'a> Plan<'a> {
         let file_of_profile = self.profile.keys.proxy_file.as_ref();
         KeyGrant {
             key,
-            client: Some(client),
+            client: bindable(client),
             file: file_of_profile.unwrap_or(&self.config.proxy_file).clone(),
             life: self.config.life,
         }
     }
+}
+
+/// Over SSH, a client can have no address at all. A key that is bound to the unspecified one would open nothing.
+fn bindable(client: IpAddr) -> Option<IpAddr> {
+    (!client.is_unspecified()).then_some(client)
 }
 
 #[cfg(test)]

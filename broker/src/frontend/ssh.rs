@@ -9,17 +9,22 @@ pub mod message;
 mod request;
 mod socket;
 
-use std::os::fd::OwnedFd;
+use std::net::IpAddr;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::Secret;
+use proto::v1::SshConnection;
+use runtime::LogLimit;
 use tracing::{debug, info, warn};
 
 use message::{LocalAnswer, LocalRequest};
 pub use socket::{SshSocket, SshSocketError, open_socket};
 
 use crate::access::accounts::Accounts;
-use crate::auth::{LocalPeer, Source};
+use crate::auth::pam::Pam;
+use crate::auth::{LocalPeer, Source, WhyDenied};
 use crate::frontend::{form, plain};
 use crate::requests::Broker;
 
@@ -28,11 +33,16 @@ pub struct SshFrontend {
     pub broker: Broker,
     /// Maps user IDs of connected processes to account names.
     pub accounts: Accounts,
-    /// The account that can send requests for other users.
+    /// Tells when and from where the user of a process has logged in.
+    pub pam: Pam,
+    /// The account that can send requests for other users, and name their addresses.
     pub magic_user: String,
 }
 
 impl SshFrontend {
+    /// The answer takes a millisecond, unless the host is overloaded.
+    pub const AUTHSERVICE_TIMEOUT: Duration = Duration::from_secs(10);
+
     /// Answers a request of a process with this user ID at the other end of `socket`.
     async fn answer(
         &self,
@@ -60,6 +70,13 @@ impl SshFrontend {
             );
             return LocalAnswer::NoAccount;
         };
+        let client = if account == self.magic_user {
+            request::client(&request.client_address)
+        } else {
+            let connection = self.connection_at(socket.as_deref()).await;
+            peer.since = connection.since;
+            request::verified_client(connection.address.as_deref())
+        };
         peer.socket = socket;
         let user = peer.user();
         let notice = if requested.is_empty() || request::is_name_of_user(&requested, user.as_str())
@@ -69,12 +86,34 @@ impl SshFrontend {
             info!(%user, requested, "SSH request for another user; using the account of the client");
             format!("you can't send requests for other users; the answer is for {user}")
         };
-        self.answer_user(peer, request, notice).await
+        self.answer_user(peer, client, request, notice).await
+    }
+
+    async fn connection_at(&self, socket: Option<&OwnedFd>) -> SshConnection {
+        static UNKNOWN: LogLimit<()> = LogLimit::new(Duration::from_secs(3600));
+        let Some(socket) = socket else {
+            return SshConnection::default();
+        };
+        let answer = self.pam.ssh_connection(socket.as_fd()).await;
+        let error = answer
+            .as_ref()
+            .err()
+            .map(|error| runtime::chain_text(error));
+        let connection = answer.unwrap_or_default();
+        if connection.address.is_none() && UNKNOWN.record(()).is_some() {
+            info!(
+                error,
+                "the address of an SSH client is unknown, so it is in no allowed network and in every denied one; \
+                 sshd needs UsePAM yes, UseDNS no, and pam_systemd in its PAM service"
+            );
+        }
+        connection
     }
 
     async fn answer_user(
         &self,
         peer: LocalPeer,
+        client: IpAddr,
         request: &LocalRequest,
         notice: String,
     ) -> LocalAnswer {
@@ -87,7 +126,7 @@ impl SshFrontend {
                 LocalAnswer::UnknownBackend
             };
         };
-        let client = request::client(&request.client_address).into();
+        let client = client.into();
         let request = request::convert(request, &peer);
         debug!(task = request.task_word.as_str(), user = %peer.user(), %client, "request over SSH");
         let source = Source {
@@ -98,6 +137,10 @@ impl SshFrontend {
             Ok(reply) => LocalAnswer::Answered {
                 text: Secret::new(plain::answer(&reply)),
                 notice,
+            },
+            Err(WhyDenied::Ended) => LocalAnswer::Refused {
+                notice: "your login has been ended; close this SSH connection, and log in again"
+                    .to_owned(),
             },
             Err(_denied) => LocalAnswer::Refused { notice },
         }

@@ -121,12 +121,10 @@ fn curl(lab: &Lab, arguments: &[&str]) -> String {
     lab.exec(CLIENT_HOST, "alice", &argv).unwrap_or_default()
 }
 
-/// Runs the command of X2Go Client, in a connection that sshd has accepted.
+/// Runs the command of X2Go Client, as sshd does after its login.
 fn over_ssh(lab: &Lab, broker: HostName, authid: &str) -> String {
-    let client = Lab::address(CLIENT_HOST);
-    let connection = format!("SSH_CONNECTION={client} 40000 {} 22", Lab::address(broker));
     let program = program("x2gobroker-ssh");
-    let mut argv = vec!["env", &connection, &program, "--task", "listsessions"];
+    let mut argv = vec![program.as_str(), "--task", "listsessions"];
     if !authid.is_empty() {
         argv.extend(["--authid", authid]);
     }

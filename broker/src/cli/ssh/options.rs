@@ -207,7 +207,14 @@ fn account_name<'a>(args: &mut Peekable<impl Iterator<Item = &'a str>>) -> Strin
 }
 
 const AFTER_HELP: &str = "\
-The client address is taken from SSH_CLIENT or SSH_CONNECTION, which sshd sets. When \
+The client address is taken from the user's session in systemd-logind. That needs pam_systemd in \
+sshd's PAM service, and sshd's default UseDNS no. Otherwise, the address is unknown: it is in no \
+allowed network, and in every denied one. Only the broker's own account can name an address, in \
+SSH_CLIENT or SSH_CONNECTION.
+
+After a password change or `x2gobrokerctl end-logins`, requests over older SSH connections are refused.
+
+When \
 x2gobroker-ssh is a forced command (command=\"/usr/bin/x2gobroker-ssh\" in authorized_keys, or \
 ForceCommand), it reads the client's command from SSH_ORIGINAL_COMMAND. That command must invoke \
 x2gobroker-ssh, and is never passed to a shell. Options on the command line override the \

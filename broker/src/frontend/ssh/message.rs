@@ -29,7 +29,7 @@ pub struct LocalRequest {
     pub sid: String,
     /// Empty for the default backend.
     pub backend: String,
-    /// The address of the client, as reported by sshd.
+    /// The address in the environment. It counts only for the daemon's own account.
     pub client_address: String,
     /// Only for the task `setpass`.
     #[serde(with = "secret")]

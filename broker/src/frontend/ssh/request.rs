@@ -40,7 +40,15 @@ pub(super) fn is_name_of_user(name: &str, user: &str) -> bool {
     name == user || name == user.replace('\\', "")
 }
 
-/// Parses the address of the client. Drops the interface name of a link-local address, as in `fe80::1%eth0`.
+/// Parses the address that the authservice has found. The unspecified address stands for an unknown one.
+pub(super) fn verified_client(text: Option<&str>) -> IpAddr {
+    text.and_then(|text| text.parse::<IpAddr>().ok())
+        .map_or(Ipv4Addr::UNSPECIFIED.into(), |address| {
+            address.to_canonical()
+        })
+}
+
+/// Parses the address that the broker's own account names. Drops the interface name of a link-local address, as in `fe80::1%eth0`.
 pub(super) fn client(text: &str) -> IpAddr {
     let address = text.split('%').next().unwrap_or_default();
     address
