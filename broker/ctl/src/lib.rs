@@ -144,12 +144,14 @@ enum Command {
     /// Log a user out of all brokers.
     ///
     /// This invalidates the user's AUTHIDs and the login cookies for the user page and the operator
-    /// page, and removes the user's temporary keys. A broker or an agent that is down learns of the
+    /// page, and removes the user's temporary keys. Brokers refuse further requests over the user's
+    /// open SSH connections. A broker or an agent that is down learns of the
     /// logout from the other brokers when it starts.
     ///
     /// Lock the account first: otherwise the user can log in again with the password, and X2Go
-    /// Client does so automatically. Desktops in browsers are suspended. Other sessions and their
-    /// connections keep running; see `sessions --user` and `terminate`.
+    /// Client does so automatically. The user's running sessions are suspended, so no work is lost.
+    /// Sessions of xpra, shadow sessions, and KDrive in X2Go Client can't be suspended safely. They stay
+    /// connected, and the output names them; see `terminate`.
     EndLogins {
         /// Login name of the user.
         #[arg(value_parser = BrokerUser::parse)]
@@ -304,7 +306,7 @@ impl Ctl {
                 })
             }
             Command::EndLogins { user } => {
-                end_logins::run(&members.replicas(identity)?, user, json).await
+                end_logins::run(&members.replicas(identity)?, identity, user, json).await
             }
             Command::Message(options) => {
                 let servers = options.selection(members, identity).await?;
