@@ -85,5 +85,14 @@ fn sudo_rule_for_ctl_grants_no_other_program(first: &Booted<'_>) {
     // A rule for another account does not count.
     allow("\nbob ALL=(nobody) NOPASSWD: /usr/sbin/x2gobroker-ca");
     assert!(is_refused("token --any-node"));
+    for (other, needs_password) in [
+        ("bob ALL=(ALL) /usr/sbin/x2gobroker-ca", true),
+        ("bob ALL=(ALL) NOPASSWD: ALL", false),
+    ] {
+        allow(&format!("\n{other}"));
+        let said = as_bob("x2gobrokerctl token --any-node --valid 1s");
+        let found = (said.contains("x2gobroker-join"), said.ends_with("done\n"));
+        assert_eq!(found, (!needs_password, !needs_password), "{said}");
+    }
     shell(first, "rm /etc/sudoers.d/farm");
 }

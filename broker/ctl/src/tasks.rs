@@ -93,8 +93,7 @@ impl Task {
                 self.place.describe()
             );
         }
-        let arguments = self.arguments(typed);
-        sudo::ensure_allowed(program, &arguments)?;
+        let (program, arguments) = sudo::allowed_command(program, self.arguments(typed))?;
         #[expect(
             clippy::disallowed_methods,
             reason = "the program takes over the terminal"
