@@ -325,7 +325,8 @@ fn start_web_server() -> SocketAddr {
                 std::io::copy(&mut stream, &mut copy).unwrap();
             } else {
                 let head = format!(
-                    "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n",
+                    "HTTP/1.1 200 OK\r\nSet-Cookie: cart=2; Path=/\r\nSet-Cookie: x2go-sessions=planted\r\n\
+                     Content-Length: {}\r\n\r\n",
                     request.len()
                 );
                 stream.write_all(head.as_bytes()).unwrap();
@@ -412,6 +413,18 @@ fn web_server_gets_requests_that_are_not_about_xpra() {
         assert!(answer.contains(expected), "{expected}: {answer}");
     }
     assert!(!answer.contains("x-frame-options"), "{answer}");
+    let request = "GET /sessions/ HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\
+                   Cookie: x2go-sessions=login; cart=1;operator-b1=login; city=Zürich\r\n\
+                   Cookie: __Host-operator-b1=login; __Host-x2go-sign-on-7=login\r\n\r\n";
+    let answer = exchange(address, request.as_bytes()).text();
+    assert!(
+        answer.contains(": cart=1; city=Zürich\r\n") && answer.contains(": cart=2; Path=/\r\n"),
+        "{answer}"
+    );
+    assert!(
+        !answer.contains("login") && !answer.contains("planted"),
+        "{answer}"
+    );
     // A WebSocket of the web server.
     let mut client = connect(address);
     let request =

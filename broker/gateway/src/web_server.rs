@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use broker::config::HostAndPort;
-use http::{HeaderName, HeaderValue, Request, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
@@ -57,9 +57,11 @@ async fn pass_on(
         None
     };
     let headers = request.headers_mut();
+    remove_own_cookies(headers, &header::COOKIE)?;
     headers.append(FORWARDED_FOR, origin.address.to_string().parse()?);
     headers.insert(FORWARDED_PROTO, HeaderValue::from_static(protocol));
     let mut response = timeout(ANSWER_TIMEOUT, sender.send_request(request)).await??;
+    remove_own_cookies(response.headers_mut(), &header::SET_COOKIE)?;
     let upgraded = match client {
         Some(client) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
             Some((client, hyper::upgrade::on(&mut response)))
@@ -71,6 +73,33 @@ async fn pass_on(
         }
     };
     Ok((response.map(Body::new), upgraded))
+}
+
+/// Cookies ignore the port, so the web server would get the logins at a broker with this host name, and could set others.
+fn remove_own_cookies(
+    headers: &mut HeaderMap,
+    name: &HeaderName,
+) -> Result<(), header::InvalidHeaderValue> {
+    let values = Vec::from_iter(headers.get_all(name).iter().cloned());
+    headers.remove(name);
+    for value in values {
+        let mut parts = Vec::from_iter(value.as_bytes().split(|byte| *byte == b';'));
+        if name == header::COOKIE {
+            parts.retain(|cookie| !is_own(cookie));
+        } else if is_own(value.as_bytes()) {
+            continue;
+        }
+        if !parts.is_empty() {
+            headers.append(name, parts.join(&b';').trim_ascii().try_into()?);
+        }
+    }
+    Ok(())
+}
+
+fn is_own(cookie: &[u8]) -> bool {
+    let name = cookie.trim_ascii();
+    let name = name.strip_prefix(b"__Host-").unwrap_or(name);
+    name.starts_with(b"x2go-") || name.starts_with(b"operator-")
 }
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
