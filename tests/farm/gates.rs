@@ -240,7 +240,7 @@ fn credentials_serve_one_purpose_until_an_operator_ends_them() {
 
 #[test]
 #[ignore = "needs root and X2Go software"]
-fn cookie_of_operators_is_secure_behind_a_proxy_with_tls() {
+fn cookie_of_operators_needs_tls_or_its_own_path() {
     let site = LabSite::up(Setup {
         settings: &[("operators", "group", "x2gobroker-operators")],
         system: System::Debian12,
@@ -251,11 +251,29 @@ fn cookie_of_operators_is_secure_behind_a_proxy_with_tls() {
         ("http://localhost:7469", false),
     ] {
         let post = format!(
-            "curl -si -H 'Sec-Fetch-Site: same-origin' -H 'Origin: {origin}' \
+            "curl -si -H 'Sec-Fetch-Site: same-origin' -H 'Origin: {origin}' -H 'Accept: text/html' -c /run/jar \
              -d 'user=alice&password=pw-alice' http://localhost:7469/login | grep -i ^set-cookie"
         );
         let cookie = site.script(BROKER, &post);
-        assert_eq!(cookie.contains("; Secure"), is_secure, "{cookie}");
+        let found = ["; Secure", "; Path=/;"].map(|attribute| cookie.contains(attribute));
+        assert_eq!(found, [is_secure; 2], "{cookie}");
+    }
+    let root = site.script(BROKER, "grep -o '/~[^/]*/' /run/jar");
+    let root = root.trim();
+    let get = |path: &str| {
+        site.script(
+            BROKER,
+            &format!("curl -s -b /run/jar 'localhost:7469{path}'"),
+        )
+    };
+    assert_eq!(get("/"), "");
+    for path in ["", "sessions", "user?name=bob"] {
+        let page = get(&format!("{root}{path}"));
+        assert!(page.contains("Log out"), "{path}: {page}");
+        let links = page.split("=\"/").skip(1);
+        let mut outside = links.filter(|link| !format!("/{link}").starts_with(root));
+        let is_static = |link: &str| link.starts_with("style.css") || link.starts_with("live.js");
+        assert!(outside.all(is_static), "{page}");
     }
 }
 

@@ -8,6 +8,7 @@ mod commands;
 mod farm_map;
 mod login;
 mod pages;
+mod private_path;
 mod session_list;
 mod sessions;
 mod state;
@@ -71,7 +72,7 @@ impl OperatorPage {
         };
         let site = Site {
             location: Location::default(),
-            app: router(Arc::new(page)),
+            app: private_path::serve_below(router(Arc::new(page))),
         };
         Self {
             address,

@@ -90,7 +90,9 @@ pub(super) async fn act(
                 |()| info!(%by, %user, %session, %node, "an operator has ended a session"),
             );
             (
-                ended.map(|()| Redirect::to(&format!("/server/{node}")).into_response()),
+                ended.map(|()| {
+                    Redirect::to(&format!("{}/server/{node}", operator.root)).into_response()
+                }),
                 "was not ended",
             )
         }
@@ -185,7 +187,7 @@ impl Page {
                     state,
                     admitted: None,
                 });
-                Redirect::to(&format!("/server/{node}")).into_response()
+                Redirect::to(&format!("{}/server/{node}", operator.root)).into_response()
             }
             Err(error) => {
                 let problem = format!("{node} was not changed: {}.", text_of(&error));

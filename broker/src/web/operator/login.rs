@@ -11,6 +11,7 @@ use http::{HeaderMap, StatusCode, header};
 use proto::{BrokerUser, Permission, StaffRole, Text};
 use tracing::info;
 
+use super::private_path;
 use super::sessions::Operator;
 use super::state::{Page, PageState};
 use crate::auth::{Credentials, Terms, WhyDenied};
@@ -71,7 +72,11 @@ pub(super) async fn log_in(
         }
     };
     info!(user = %login.user, %client, ?role, "operator logged in");
+    let Some(root) = private_path::choose(&headers, page.has_tls(&headers)) else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
     let operator = Operator {
+        root: root.clone(),
         user: login.user,
         role,
         proof: login.granted.proof,
@@ -82,8 +87,8 @@ pub(super) async fn log_in(
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
     (
-        [(header::SET_COOKIE, page.cookie(&token, &headers))],
-        Redirect::to("/"),
+        [(header::SET_COOKIE, page.cookie(&token, &root, &headers))],
+        Redirect::to(&format!("{root}/")),
     )
         .into_response()
 }
@@ -99,11 +104,15 @@ pub(super) async fn socket(
     })
 }
 
-pub(super) async fn log_out(State(page): PageState, headers: HeaderMap) -> Response {
+pub(super) async fn log_out(
+    State(page): PageState,
+    Extension(operator): Extension<Operator>,
+    headers: HeaderMap,
+) -> Response {
     if let Some(token) = page.token(&headers) {
         page.sessions.end(token);
     }
-    let expired = page.cookie("", &headers) + "; Max-Age=0";
+    let expired = page.cookie("", &operator.root, &headers) + "; Max-Age=0";
     ([(header::SET_COOKIE, expired)], Redirect::to("/login")).into_response()
 }
 
@@ -171,14 +180,18 @@ impl Page {
 
     /// Returns the cookie for a new session. With `SameSite=Lax`, other sites can link to the page, but not
     /// change anything.
-    fn cookie(&self, token: &str, headers: &HeaderMap) -> String {
+    fn cookie(&self, token: &str, root: &str, headers: &HeaderMap) -> String {
         let name = self.cookie_name();
-        let secure = if self.is_encrypted || is_encrypted(headers) {
+        let secure = if self.has_tls(headers) {
             "; Secure"
         } else {
             ""
         };
-        format!("{name}={token}; Path=/; HttpOnly; SameSite=Lax{secure}")
+        format!("{name}={token}; Path={root}/; HttpOnly; SameSite=Lax{secure}")
+    }
+
+    fn has_tls(&self, headers: &HeaderMap) -> bool {
+        self.is_encrypted || is_encrypted(headers)
     }
 
     /// Browsers accept a cookie with the prefix only from this host and with HTTPS. The name of the

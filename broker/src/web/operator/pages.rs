@@ -18,6 +18,8 @@ use crate::operator_service::{LoginReport, ServerState, StepRow, summary};
 pub(super) struct Frame {
     pub(super) user: String,
     pub(super) role: StaffRole,
+    /// Precedes the path in each link.
+    pub(super) root: String,
     pub(super) replica: String,
     /// How many seconds of history survive a restart of this broker.
     pub(super) history_age: u64,

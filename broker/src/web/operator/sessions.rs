@@ -22,6 +22,8 @@ pub(super) struct Operator {
     pub(super) client: ClientAddress,
     /// The time of the login, in milliseconds since 1970.
     pub(super) since: u64,
+    /// The path to which the cookie is limited, or empty; see [`super::private_path`].
+    pub(super) root: String,
 }
 
 /// All sessions, by the digests of their tokens.
@@ -118,6 +120,7 @@ mod tests {
             proof: None,
             client: super::ClientAddress::Known([192, 0, 2, 1].into()),
             since: 0,
+            root: String::new(),
         }
     }
 

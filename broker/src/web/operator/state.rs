@@ -111,6 +111,7 @@ impl Page {
         Frame {
             user: operator.user.to_string(),
             role: operator.role,
+            root: operator.root.clone(),
             replica: farm.replica.to_string(),
             history_age: farm.feed.history().max_age().as_secs(),
             now: farm.clock.since_epoch().as_secs(),

@@ -16,6 +16,7 @@ fn frame() -> Frame {
     Frame {
         user: "olga".to_owned(),
         role: StaffRole::Operator,
+        root: String::new(),
         replica: "broker1".to_owned(),
         history_age: 7 * DAY,
         now: NOW,
