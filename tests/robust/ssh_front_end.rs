@@ -4,8 +4,11 @@
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::process::{Output, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use tests::binaries;
+use tests::config::BrokerConfig;
 use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
@@ -19,6 +22,14 @@ const PLAN: Plan = Plan {
     log_level: "debug,broker=trace",
     broker: |config, site| {
         let group = run(command("id").arg("-gn")).unwrap();
+        // Nothing listens there.
+        let authservice = site.path("authservice");
+        let defaults = BrokerConfig::default().set(
+            "common",
+            "X2GOBROKER_AUTHSERVICE_SOCKET",
+            authservice.display(),
+        );
+        site.write("defaults.conf", &defaults);
         let socket = site.path("ssh");
         config
             .set("ssh", "socket", socket.display())
@@ -41,6 +52,29 @@ fn wait_for_list(farm: &SmallFarm) {
         let output = ask(farm, &["--task", "listsessions"]);
         let is_whole = output.stdout.ends_with(b"END_USER_SESSIONS\n\n");
         Progress::when(is_whole, || format!("{output:?}"))
+    });
+}
+
+#[test]
+fn requests_wait_for_a_broker_that_restarts() {
+    let mut farm = SmallFarm::up(PLAN);
+    wait_for_list(&farm);
+    let mut ask = command(binaries::binary("x2gobroker-ssh").unwrap());
+    ask.arg("--socket").arg(farm.site.path("ssh"));
+    ask.args(["--task", "listsessions"]).stdin(Stdio::null());
+    let is_back = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_back.load(Ordering::Relaxed) {
+                let output = ask.output().unwrap();
+                assert!(
+                    output.stdout.ends_with(b"END_USER_SESSIONS\n\n"),
+                    "{output:?}"
+                );
+            }
+        });
+        farm.restart_daemon();
+        is_back.store(true, Ordering::Relaxed);
     });
 }
 
@@ -83,6 +117,9 @@ fn malformed_requests_and_idle_connections_do_not_block_the_socket() {
     assert!(!log.contains(PASSWORD) && !log.contains(AUTHID), "{log}");
 
     farm.daemon.kill().unwrap();
+    let directory = std::fs::File::open(farm.site.path("")).unwrap();
+    // Otherwise, it could be a restart.
+    directory.set_modified(std::time::UNIX_EPOCH).unwrap();
     let output = ask(&farm, &["--task", "listsessions"]);
     assert_eq!(output.status.code(), Some(69), "{output:?}");
     let stderr = String::from_utf8_lossy_owned(output.stderr);

@@ -6,9 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use nix::unistd::{Gid, Group};
+use runtime::Clock;
+use runtime::files::directory_of;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::failure::{FAILED, Failure, NOT_ALLOWED, TRY_AGAIN, UNAVAILABLE, WRONG_OPTIONS};
 use crate::frontend::ssh::message::{
@@ -24,48 +26,77 @@ pub(super) fn ask(socket: &Path, request: &LocalRequest) -> Result<LocalAnswer, 
         .build()
         .map_err(|error| Failure::new(error.to_string(), FAILED))?;
     runtime.block_on(async {
-        let mut stream = timeout(CONNECT_TIMEOUT, connect(socket))
-            .await
-            .unwrap_or_else(|_elapsed| Err(no_daemon(socket)))?;
-        timeout(ANSWER_TIMEOUT, exchange(&mut stream, &line))
-            .await
-            .unwrap_or_else(|_elapsed| {
-                let message = "the session broker did not answer in time";
-                Err(Failure::new(message, TRY_AGAIN))
-            })
+        let begun = Instant::now();
+        loop {
+            if let Some(mut stream) = connect(socket).await? {
+                let late =
+                    |_elapsed| Failure::new("the session broker did not answer in time", TRY_AGAIN);
+                let answer = timeout(ANSWER_TIMEOUT, exchange(&mut stream, &line)).await;
+                if let Some(answer) = answer.map_err(late)?? {
+                    return Ok(answer);
+                }
+            }
+            let limit = if may_be_restarting(socket) {
+                RESTART_TIMEOUT
+            } else if socket.exists() {
+                CRASH_TIMEOUT
+            } else {
+                Duration::ZERO
+            };
+            if begun.elapsed() >= limit {
+                return Err(no_daemon(socket));
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
     })
 }
 
-async fn connect(socket: &Path) -> Result<UnixStream, Failure> {
-    loop {
-        match UnixStream::connect(socket).await {
-            Ok(stream) => return Ok(stream),
-            // The queue of the listening socket is full; see unix(7).
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => sleep(RETRY_INTERVAL).await,
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                let group = group_of(socket);
-                let message = format!(
-                    "only members of the group {group} may use the session broker on this host"
-                );
-                return Err(Failure::new(message, NOT_ALLOWED));
-            }
-            Err(_refused) => return Err(no_daemon(socket)),
+/// Returns None if nothing listens, or if the queue of the listening socket is full.
+async fn connect(socket: &Path) -> Result<Option<UnixStream>, Failure> {
+    // A new socket gets its group a moment later.
+    let is_new = std::fs::metadata(socket).map_or(true, |file| file.mode() & 0o060 == 0);
+    match UnixStream::connect(socket).await {
+        Err(error)
+            if error.kind() == io::ErrorKind::PermissionDenied
+                && !(is_new && may_be_restarting(socket)) =>
+        {
+            let group = group_of(socket);
+            let message = format!(
+                "only members of the group {group} may use the session broker on this host"
+            );
+            Err(Failure::new(message, NOT_ALLOWED))
         }
+        connected => Ok(connected.ok()),
     }
 }
 
-async fn exchange(stream: &mut UnixStream, line: &[u8]) -> Result<LocalAnswer, Failure> {
+/// A daemon that stops removes its socket, so the directory tells when. A broker that has been off for longer is reported
+/// at once, so that the user can turn to another.
+fn may_be_restarting(socket: &Path) -> bool {
+    let changed = directory_of(socket)
+        .metadata()
+        .map(|directory| directory.mtime());
+    let now = Clock::system().since_epoch().as_secs();
+    changed.is_ok_and(|changed| now.abs_diff(changed.unsigned_abs()) < RESTART_TIMEOUT.as_secs())
+}
+
+/// Returns None if the daemon has closed the connection without reading the request, as it does when it stops.
+async fn exchange(stream: &mut UnixStream, line: &[u8]) -> Result<Option<LocalAnswer>, Failure> {
     // If the daemon refuses the connection, it sends its answer without reading the request. So
     // read the answer even if the write failed.
     let sent = stream.write_all(line).await;
-    receive(stream, MAX_ANSWER).await.map_err(|error| {
-        if error.kind() == io::ErrorKind::InvalidData {
-            return Failure::new("the answer of the session broker is invalid", FAILED);
+    match receive(stream, MAX_ANSWER).await {
+        Ok(answer) => Ok(Some(answer)),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(Failure::new(
+            "the answer of the session broker is invalid",
+            FAILED,
+        )),
+        Err(error) if sent.is_err() || error.kind() == io::ErrorKind::ConnectionReset => Ok(None),
+        Err(error) => {
+            let message = format!("the connection to the session broker failed: {error}");
+            Err(Failure::new(message, TRY_AGAIN))
         }
-        let cause = sent.err().unwrap_or(error);
-        let message = format!("the connection to the session broker failed: {cause}");
-        Failure::new(message, TRY_AGAIN)
-    })
+    }
 }
 
 fn no_daemon(socket: &Path) -> Failure {
@@ -84,11 +115,14 @@ fn group_of(socket: &Path) -> String {
     "of its socket".to_owned()
 }
 
-/// Timeout for connecting; a running daemon accepts within milliseconds.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
+/// A daemon that crashes leaves its socket behind, and systemd starts it again after 3 s.
+const CRASH_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// A daemon finishes its requests for up to 20 s, and then waits for up to ten rounds of gossip before it listens again.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Pause between attempts to connect.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout for the answer. The daemon may first suspend a running session, within 15 s, and run
 /// hook scripts.
@@ -97,11 +131,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 #[cfg(test)]
 mod tests {
     use std::os::unix::net::UnixListener;
-    use std::time::Duration;
 
     use tokio::time::Instant;
 
-    use super::{Failure, UNAVAILABLE, ask};
+    use super::{Failure, RESTART_TIMEOUT, UNAVAILABLE, ask};
     use crate::cli::ssh::Options;
 
     #[test]
@@ -129,11 +162,14 @@ mod tests {
             }
             waiting
         });
+        let long_ago = std::time::UNIX_EPOCH;
+        let directory = std::fs::File::open(folder.path()).unwrap();
+        directory.set_modified(long_ago).unwrap();
         for socket in [folder.path().join("none"), stale_socket, full] {
             let started = Instant::now();
             let Failure { message, exit_code } = ask(&socket, &request).unwrap_err();
             assert_eq!(exit_code, UNAVAILABLE, "{message}");
-            assert!(started.elapsed() < Duration::from_secs(10), "{socket:?}");
+            assert!(started.elapsed() < RESTART_TIMEOUT, "{socket:?}");
         }
         drop((waiting, listener));
     }
