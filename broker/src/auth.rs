@@ -49,6 +49,7 @@ use tracing::{debug, info};
 use crate::config::{AuthConfig, Mechanism};
 use crate::net::ClientAddress;
 use crate::telemetry::audit::Audit;
+use crate::telemetry::typed_names;
 use account::Standing;
 use attempt::Attempt;
 use audit::{CheckedBy, Report};
@@ -260,6 +261,9 @@ impl Authenticator {
         terms: Terms,
     ) -> Result<Granted, WhyDenied> {
         let Source { client, peer } = source.into();
+        if let Some(peer) = peer.as_ref().filter(|peer| peer.is_owner) {
+            typed_names::confirm(peer.user().as_str());
+        }
         let without_password = peer.is_some().then(|| peer::without_password(config));
         let config = without_password.as_ref().unwrap_or(config);
         let report = Report::new(
@@ -325,7 +329,7 @@ impl Authenticator {
                     issued
                 }
                 Err(why) if decision::works_without_authid(attempt, why) => {
-                    let user = runtime::log_name(&credentials.user);
+                    let user = typed_names::loggable(&credentials.user);
                     debug!(%user, %client, %why, "ignoring the AUTHID");
                     // Boxed, because few requests need it.
                     Box::pin(self.log_in(attempt, report)).await?

@@ -23,6 +23,7 @@ pub use run::{ScriptError, check};
 
 use crate::keyed_limiter::KeyedLimiter;
 use crate::net::network_of;
+use crate::telemetry::typed_names;
 
 /// Settings of hook scripts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +82,7 @@ impl Scripts {
                 })?;
             if let Some(why) = values.reason() {
                 let why: String = why.chars().take(MAX_REASON_CHARS).collect();
-                let user = runtime::log_name(&facts.user);
+                let user = typed_names::loggable(&facts.user);
                 info!(script, %stage, %user, why, "a script rejected a request");
                 return Err(Refused);
             }
@@ -93,7 +94,7 @@ impl Scripts {
                 );
             }
             if facts.apply(values) {
-                debug!(script, %stage, user = %runtime::log_name(&facts.user), "a script changed a request");
+                debug!(script, %stage, user = %typed_names::loggable(&facts.user), "a script changed a request");
             }
         }
         Ok(())

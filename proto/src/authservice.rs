@@ -56,6 +56,8 @@ pub struct PamAnswer {
     pub sign_on: Option<Box<v1::SignOnAnswer>>,
     /// The answer to a question about an SSH connection.
     pub ssh_connection: Option<Box<v1::SshConnection>>,
+    /// Whether the name that came with a password is known to be a user's.
+    pub is_user: bool,
 }
 
 /// Why a message can't be encoded or decoded.
@@ -136,6 +138,7 @@ impl PamAnswer {
             has_code_separator: self.has_code_separator,
             policy: self.policy.as_deref().cloned(),
             prompt: self.prompt.clone().map(Into::into),
+            is_user: self.is_user,
             ssh_connection: self.ssh_connection.as_deref().cloned(),
             sign_on: self.sign_on.as_deref().cloned(),
         };
@@ -160,6 +163,7 @@ impl PamAnswer {
             has_code_separator: message.has_code_separator,
             policy: message.policy.map(Box::new),
             prompt: message.prompt.map(Into::into),
+            is_user: message.is_user,
             ssh_connection: message.ssh_connection.map(Box::new),
             sign_on: message.sign_on.map(Box::new),
         })
@@ -211,6 +215,7 @@ impl From<PamVerdict> for PamAnswer {
             policy: None,
             prompt: None,
             ssh_connection: None,
+            is_user: false,
             sign_on: None,
         }
     }

@@ -79,7 +79,7 @@ fn secrets_do_not_leak_into_logs_processes_or_core_dumps() {
 /// Sends valid and invalid secrets in every kind of request.
 fn use_secrets(farm: &LabSite, secrets: &Mutex<Vec<String>>) {
     thread::scope(|scope| {
-        for user in ["alice", "bob", "nobody-here", "x y", "root"] {
+        for user in ["alice", "bob", "nobody-here", "x y", "root", WRONG] {
             scope.spawn(move || {
                 let call = farm.ask(BROKER, &list(user, WRONG, ""));
                 assert_eq!(status(&call), 401, "{call:?}");
@@ -102,6 +102,7 @@ fn use_secrets(farm: &LabSite, secrets: &Mutex<Vec<String>>) {
         let call = farm.ask(BROKER, &list("bob", &password("bob"), ""));
         granted(&call).unwrap();
     });
+    farm.wait_until_logged(BROKER, &["access denied", "user=root "]);
     // A refused and a successful password change.
     let change = |old, new| {
         let task = [("task", "setpass"), ("user", "alice")];

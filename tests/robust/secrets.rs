@@ -5,6 +5,7 @@
 
 use std::fs;
 
+use tests::config::BrokerConfig;
 use tests::session_db::SessionDatabase;
 
 use crate::audit::{LOGS, check_records};
@@ -74,6 +75,49 @@ fn logs_contain_no_cookies_passwords_or_authids() {
         !farm.daemon.log_lines(&["alice"]).is_empty(),
         "the log names users"
     );
+}
+
+#[test]
+fn password_in_the_field_for_the_name_is_not_logged() {
+    let mut farm = SmallFarm::up(Plan {
+        servers: &[],
+        log_level: LOG_LEVEL,
+        broker: |config, site| {
+            // Nothing listens there.
+            let socket = site.path("authservice");
+            let defaults = BrokerConfig::default().set(
+                "common",
+                "X2GOBROKER_AUTHSERVICE_SOCKET",
+                socket.display(),
+            );
+            site.write("defaults.conf", &defaults);
+            config
+                .set("global", "default-auth-mech", "pam")
+                .set("broker_inifile", "auth-mech", "pam")
+                .set("http", "user-page", "yes")
+        },
+        ..Plan::ONE_SERVER
+    });
+    for form in [
+        format!("user={PASSWORD}&password=alice"),
+        format!("user={PASSWORD}&password="),
+        format!("user={PASSWORD}&authid={AUTHID}"),
+        format!("user={PASSWORD}&login=bob"),
+        format!("user=alice&login={PASSWORD}&password=x"),
+    ] {
+        let form = format!("task=listsessions&{form}");
+        for path in ["/plain/", "/json/", "/sessions/login"] {
+            let own = "Sec-Fetch-Site: same-origin\r\n";
+            exchange(farm.http, &post(path, own, form.as_bytes()));
+        }
+    }
+    farm.daemon.terminate().unwrap();
+    farm.daemon.wait_exit().unwrap();
+    let refusals = farm
+        .daemon
+        .log_lines(&["\"authentication\"", "\"denied\"", "\"user\":null"]);
+    assert!(refusals.len() >= 10, "{refusals:#?}");
+    assert_eq!(farm.daemon.log_lines(&[PASSWORD]), [""; 0]);
 }
 
 fn check_log(name: &str, log: &str, secrets: &[String]) {

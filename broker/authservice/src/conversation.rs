@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamVerdict, Prompt};
+use nix::unistd::{Pid, User};
+use proto::{
+    AccountCheck, MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamRefusal, PamVerdict, Prompt,
+};
 use runtime::frames::{frame, read_frame_blocking};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
@@ -126,16 +128,27 @@ fn with_descendants(id: i32) -> Vec<i32> {
 /// The child process: runs PAM for the request on standard input.
 pub fn answer(options: &PamOptions) -> io::Result<()> {
     let question = PamQuestion::read(&receive()?).map_err(io::Error::other)?;
+    let has_password = question.account_check == AccountCheck::Unspecified;
+    // Here, a name service that hangs blocks only this process.
+    let has_account = has_password && matches!(User::from_name(&question.user), Ok(Some(_)));
     let prompter = |prompt: Prompt| {
         let needs_answer = prompt.needs_answer();
         let step = PamAnswer {
             prompt: Some(prompt),
+            is_user: has_account,
             ..PamVerdict::Unavailable.into()
         };
         send(&step).ok()?;
         needs_answer.then(receive)?.ok()
     };
-    send(&pam::ask(options, &question, &prompter))
+    let mut answer = pam::ask(options, &question, &prompter);
+    let was_right = answer.refusal == PamRefusal::AccountStep
+        || matches!(
+            answer.verdict,
+            PamVerdict::Granted | PamVerdict::Changed | PamVerdict::PasswordExpired
+        );
+    answer.is_user = has_account || (has_password && was_right);
+    send(&answer)
 }
 
 fn receive() -> io::Result<Zeroizing<Vec<u8>>> {

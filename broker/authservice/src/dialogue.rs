@@ -39,6 +39,8 @@ struct PromptSender<'a> {
     login: &'a Arc<WaitingLogin>,
     place: &'a mut OwnedSemaphorePermit,
     stage: Stage,
+    /// From the last prompt, for a login that ends without a verdict.
+    is_user: bool,
 }
 
 enum Stage {
@@ -78,6 +80,7 @@ impl Dialogue<'_> {
             login: &self.login,
             place: self.place,
             stage: Stage::Quick(Vec::new()),
+            is_user: false,
         };
         let answers = async move {
             for _ in 0..MAX_PROMPTS {
@@ -103,7 +106,10 @@ impl Dialogue<'_> {
             () = sleep(self.waiting_logins.deadline.max(deadline)) => true,
         };
         match sender.stage {
-            Stage::Asked => Ok(PamRefusal::Unanswered.into()),
+            Stage::Asked => Ok(PamAnswer {
+                is_user: sender.is_user,
+                ..PamRefusal::Unanswered.into()
+            }),
             // PAM may be in its pause after a wrong password.
             Stage::Quick(_) | Stage::Slow if !is_late => Ok(PamVerdict::Refused.into()),
             Stage::Quick(_) | Stage::Slow => bail!("PAM did not answer in time"),
@@ -136,6 +142,7 @@ impl PromptSender<'_> {
             let Some(prompt) = step.prompt else {
                 return Ok(step);
             };
+            self.is_user = step.is_user;
             if prompt.needs_answer() {
                 if !self.enter_lobby().await {
                     warn!("too many logins wait for a person, so one was refused; see --waiting");

@@ -138,7 +138,7 @@ fn refusal_after_change<T: PartialEq>(
             Some(PamRefusal::AccountClosed.into())
         }
         (Ok(_), Err(error)) | (Err(error), Ok(_)) => {
-            error!(%user, %error, "/etc/shadow can't be read, so a lock during the login would go unnoticed");
+            error!(%error, "/etc/shadow can't be read, so a lock during the login would go unnoticed");
             Some(PamVerdict::Unavailable.into())
         }
         (Ok(_), Ok(_)) | (Err(_), Err(_)) => None,

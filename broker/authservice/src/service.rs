@@ -263,7 +263,6 @@ impl Service {
     ) -> Option<PamAnswer> {
         let is_change = question.new_password.is_some();
         let has_password = question.account_check == AccountCheck::Unspecified;
-        let user = runtime::log_name(&question.user);
         let client = runtime::log_name(&question.client);
         let queue = if has_password {
             &self.passwords
@@ -271,7 +270,7 @@ impl Service {
             &self.rechecks
         };
         let Ok(_queued) = queue.queued.try_acquire() else {
-            warn!(%user, %client, "too many logins at the same time; one was refused");
+            warn!(%client, "too many logins at the same time; one was refused");
             return Some(PamVerdict::Busy.into());
         };
         let waiting = Arc::clone(&queue.active).acquire_owned();
@@ -279,7 +278,7 @@ impl Service {
             biased;
             () = self.stop.cancelled() => return Some(PamVerdict::Unavailable.into()),
             () = disconnected(client_stream) => {
-                info!(%user, %client, "request dropped: the broker has disconnected");
+                info!(%client, "request dropped: the broker has disconnected");
                 return None;
             }
             permit = tokio::time::timeout(MAX_WAIT, waiting) => permit,
@@ -331,6 +330,9 @@ impl Service {
             .await
             .unwrap_or_else(|_ended| PamVerdict::Unavailable.into());
         let verdict = answer.verdict;
+        // Another name may be a password in the wrong field.
+        let is_shown = answer.is_user || !has_password;
+        let user = runtime::log_name(if is_shown { &question.user } else { "?" });
         if has_password {
             info!(%user, %client, change = is_change, ?verdict, "PAM request finished");
         } else if verdict != PamVerdict::Granted {

@@ -13,6 +13,7 @@ use broker::requests::Scripted;
 use broker::requests::request::Request;
 use broker::scripts::Scripts;
 use broker::telemetry::audit::{Audit, Field, Record};
+use broker::telemetry::typed_names;
 use proto::{BrokerUser, Secret};
 use tracing::{error, warn};
 
@@ -144,6 +145,9 @@ impl Logins {
         address: ClientAddress,
     ) -> Result<UserSessions, Refusal> {
         let checked = self.check(name, sent, address).await;
+        if checked.is_ok() {
+            typed_names::confirm(name);
+        }
         let mechanism = match &self.method {
             GatewayLogin::Users => "users file",
             GatewayLogin::Broker => self.config.auth.inifile.mechanism.as_str(),
@@ -175,6 +179,9 @@ impl Logins {
             GatewayLogin::Users => {
                 let check = async {
                     let records = self.records(name).await?;
+                    if !records.is_empty() {
+                        typed_names::confirm(name);
+                    }
                     records
                         .into_iter()
                         .find(|record| {
@@ -340,11 +347,9 @@ impl Logins {
 
 /// Starts an audit record about an xpra client.
 pub(crate) fn audit_record(kind: &str, name: &str, client: ClientAddress) -> Record {
-    // A name that is not valid may be a password in the wrong field.
-    let user = BrokerUser::parse(name).ok().map(|user| user.to_string());
     Record::new(kind, "", client)
         .with(Field::Frontend, "xpra")
-        .with(Field::User, user)
+        .with_typed(Field::User, name)
 }
 
 /// Adds the result to an audit record.

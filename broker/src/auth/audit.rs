@@ -1,12 +1,13 @@
 //! Reports authentications: all of them to the audit log, and denials to the log.
 
-use proto::{BrokerUser, LoginClient};
+use proto::LoginClient;
 use tracing::{debug, info};
 
 use super::proof::{Credentials, WhyDenied};
 use crate::config::AuthConfig;
 use crate::net::ClientAddress;
 use crate::telemetry::audit::{Access, Audit, Field, Record};
+use crate::telemetry::typed_names;
 
 /// What decided an authentication.
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +50,7 @@ impl Report {
     }
 
     pub(super) fn granted(self, by: CheckedBy) {
+        typed_names::confirm(&self.user);
         let is_login = matches!(by, CheckedBy::Password | CheckedBy::Kernel);
         let record = self
             .record
@@ -79,7 +81,7 @@ impl CheckedBy {
 }
 
 fn log_denial(user: &str, client: ClientAddress, why: WhyDenied) {
-    let user = runtime::log_name(user);
+    let user = typed_names::loggable(user);
     match why {
         // At level info for operators and fail2ban.
         _ if why.is_of_password() || matches!(why, WhyDenied::TooSoon | WhyDenied::Closed) => {
@@ -106,12 +108,9 @@ impl Record {
         Self::new(kind, site, client).of_user(credentials)
     }
 
-    /// Adds user and login if they are valid names. Other text is left out: it may be a
-    /// password typed into the wrong field.
     pub(crate) fn of_user(self, credentials: &Credentials) -> Self {
-        let name = |text: &str| BrokerUser::parse(text).ok().map(|user| user.to_string());
-        self.with(Field::User, name(&credentials.user))
-            .with(Field::Login, name(&credentials.login))
+        self.with_typed(Field::User, &credentials.user)
+            .with_typed(Field::Login, &credentials.login)
     }
 
     pub(crate) fn denied(self, why: WhyDenied) -> Self {

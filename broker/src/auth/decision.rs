@@ -12,6 +12,7 @@ use super::authid::Facts;
 use super::peer::LocalPeer;
 use super::proof::{Authenticated, Credentials, PasswordUse, WhyDenied};
 use crate::config::{AuthConfig, AuthIdConfig, Refusal};
+use crate::telemetry::typed_names;
 
 /// What decides a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +54,9 @@ fn allowed_login(
     user: &BrokerUser,
     account: &str,
 ) -> Result<Login, WhyDenied> {
-    logins.login(user, account).map_err(|why| {
-        debug!(%user, %why, "login refused by the login rules");
+    logins.login(user, account).map_err(|_refused| {
+        let [user, account] = [user.as_str(), account].map(typed_names::loggable);
+        debug!(%user, %account, "login refused by the login rules");
         WhyDenied::Login
     })
 }

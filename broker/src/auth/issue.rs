@@ -19,6 +19,7 @@ use super::proof::WhyDenied;
 use super::shared_state::SharedState;
 use crate::config::Mechanism;
 use crate::net::ClientAddress;
+use crate::telemetry::typed_names;
 use proto::{AccountCheck, BrokerUser};
 
 /// Issues and verifies the AUTHIDs of this replica.
@@ -83,6 +84,9 @@ impl AuthIds {
             debug!(error, "an AUTHID is not valid");
             WhyDenied::AuthIdForeign
         })?;
+        if let Some(user) = &facts.user {
+            typed_names::confirm(user.as_str());
+        }
         let now = self.shared.now();
         decision::check_authid(&config.authid, &facts, attempt.user, client.peer(), now)?;
         // Boxed to keep this future small.

@@ -12,6 +12,7 @@ use super::person::Person;
 use super::proof::WhyDenied;
 use crate::config::Mechanism;
 use crate::net::ClientAddress;
+use crate::telemetry::typed_names;
 
 /// Clients of the services that check passwords.
 #[derive(Debug)]
@@ -139,6 +140,9 @@ fn unless_refused(
     answer: Result<PamAnswer, PamError>,
 ) -> Result<PamAnswer, WhyDenied> {
     let answer = answer.map_err(|error| unavailable(user, &error))?;
+    if answer.is_user {
+        typed_names::confirm(user.as_str());
+    }
     match answer.verdict {
         PamVerdict::Refused => Err(match answer.refusal {
             PamRefusal::Unspecified => WhyDenied::Password,
@@ -153,11 +157,13 @@ fn unless_refused(
 }
 
 fn unavailable(user: &BrokerUser, error: &dyn std::error::Error) -> WhyDenied {
+    let user = typed_names::loggable(user.as_str());
     error!(%user, error = runtime::chain_text(error), "a password could not be checked");
     WhyDenied::Unavailable
 }
 
 fn unexpected(user: &BrokerUser, verdict: PamVerdict) -> WhyDenied {
+    let user = typed_names::loggable(user.as_str());
     warn!(
         %user, ?verdict,
         "PAM could not check or change a password; see the log of x2gobroker-authservice"

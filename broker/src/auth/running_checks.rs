@@ -15,6 +15,7 @@ use super::person::Person;
 use super::proof::WhyDenied;
 use super::shared_state::SharedState;
 use crate::config::FailureLimits;
+use crate::telemetry::typed_names;
 
 /// The running and queued password checks of this replica.
 #[derive(Debug)]
@@ -83,6 +84,7 @@ impl RunningChecks {
             Ok(checked) => checked,
             Err(NotChecked::Busy) => Err(WhyDenied::Unavailable),
             Err(NotChecked::TooSoon(delay)) => {
+                let user = typed_names::loggable(user.as_str());
                 debug!(%user, %client, wait_ms = delay.wait, "too many wrong passwords");
                 Err(WhyDenied::TooSoon)
             }

@@ -27,6 +27,7 @@ use crate::auth::pam::Pam;
 use crate::auth::{LocalPeer, Source, WhyDenied};
 use crate::frontend::{form, plain};
 use crate::requests::Broker;
+use crate::telemetry::typed_names;
 
 #[derive(Clone, Debug)]
 pub struct SshFrontend {
@@ -83,6 +84,7 @@ impl SshFrontend {
         {
             String::new()
         } else {
+            let requested = typed_names::loggable(&requested);
             info!(%user, requested, "SSH request for another user; using the account of the client");
             format!("you can't send requests for other users; the answer is for {user}")
         };

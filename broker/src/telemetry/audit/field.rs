@@ -47,7 +47,7 @@ fields! {
     Frontend = "frontend" in "authentication, decision";
     /// Whether a temporary key was installed for the client's SSH login.
     KeyGiven = "key_given" in "decision";
-    /// The account on the X2Go server that the client asked for. `null` if it is missing or invalid.
+    /// The account on the X2Go server that the client asked for. `null` in the same cases as `user`.
     Login = "login" in "authentication, decision";
     /// The authentication mechanism, such as `pam`.
     Mechanism = "mechanism" in "authentication";
@@ -81,7 +81,7 @@ fields! {
     Time = "time" in "all";
     /// `true` if the client's address is unknown, as behind a proxy that is not trusted. Absent otherwise.
     UnknownAddress = "unknown_address" in "authentication, decision";
-    /// The user name. `null` if it is missing or invalid, because it may be a mistyped password.
+    /// The user name. `null` if it is missing or invalid. In a refusal, also `null` unless PAM has found an account with this name, or it has logged in since the broker started: it may be a password in the wrong field.
     User = "user" in "authentication, decision";
     /// The reason for a refusal, a failure, or the change of a session.
     Why = "why" in "authentication, decision, session";

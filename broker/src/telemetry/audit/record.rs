@@ -1,6 +1,6 @@
 //! The format of audit records.
 
-use proto::LoginClient;
+use proto::{BrokerUser, LoginClient};
 use runtime::Clock;
 use serde::Serializer as _;
 use serde_json::{Serializer, Value};
@@ -11,11 +11,14 @@ use time::macros::format_description;
 use super::attempts::{Access, Attempt};
 use super::field::Field;
 use crate::net::ClientAddress;
+use crate::telemetry::typed_names;
 
 /// An audit record under construction.
 #[derive(Clone, Debug)]
 pub struct Record {
     fields: Vec<(&'static str, Value)>,
+    /// The fields with a name that a client has typed.
+    typed: Vec<Field>,
     access: Option<Access>,
     client_kind: Option<LoginClient>,
 }
@@ -48,6 +51,7 @@ impl Record {
     fn empty() -> Self {
         Self {
             fields: Vec::with_capacity(N_FIELDS),
+            typed: Vec::new(),
             access: None,
             client_kind: None,
         }
@@ -110,12 +114,34 @@ impl Record {
         self
     }
 
+    /// Adds a name that a client has typed. It may be a password, so a refusal shows it only if it is confirmed.
+    pub fn with_typed(mut self, field: Field, name: &str) -> Self {
+        self.typed.push(field);
+        self.with(
+            field,
+            BrokerUser::parse(name).ok().map(|name| name.to_string()),
+        )
+    }
+
+    fn hide_unconfirmed_names(&mut self) {
+        let is_accepted = self.fields.iter().any(|(key, value)| {
+            *key == Field::Answer.key() && !matches!(value.as_str(), Some("denied" | "none"))
+        });
+        for (key, value) in self.fields.iter_mut().filter(|_| !is_accepted) {
+            let is_typed = self.typed.iter().any(|field| field.key() == *key);
+            if is_typed && !value.as_str().is_some_and(typed_names::is_confirmed) {
+                *value = Value::Null;
+            }
+        }
+    }
+
     /// Formats the record as one line without a line break. Contains only printable ASCII.
     pub(super) fn into_line(self, replica: &str, clock: &Clock) -> String {
         let now = OffsetDateTime::UNIX_EPOCH + clock.since_epoch();
         let mut record = self
             .with(Field::Replica, replica)
             .with(Field::Time, now.format(TIME).unwrap_or_default());
+        record.hide_unconfirmed_names();
         // Filters such as those of fail2ban depend on the order.
         record.fields.sort_by_key(|(key, _)| *key);
         let mut line = Vec::with_capacity(LINE_BYTES);

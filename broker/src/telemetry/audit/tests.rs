@@ -20,6 +20,7 @@ fn audit(target: AuditTarget) -> (Audit, AuditWriter) {
 }
 
 fn record(user: &str) -> Record {
+    crate::telemetry::typed_names::confirm("alice");
     let credentials = Credentials {
         user: user.to_owned(),
         password: Secret::new("pl4nted".to_owned()),
