@@ -84,7 +84,11 @@ fn front_end_opens_when_its_group_appears() {
 fn open_ssh_connection_is_a_login_that_ends() {
     let site = LabSite::up(Setup {
         servers: 1,
-        profiles: "[farm]\nhost=s1\nbroker-session-autologin=true\n[office]\nhost=s1\nacl-clients-allow=192.0.2.0/24, 127.0.0.1\n",
+        profiles: terminal_profiles!(
+            "host=s1\n",
+            "[farm]\nname=Farm\nusebrokerpass=true\n[auto]\nbroker-session-autologin=true\n\
+             [office]\nacl-clients-allow=192.0.2.0/24, 127.0.0.1\n"
+        ),
         ssh: true,
         ..Setup::default()
     });
@@ -104,7 +108,7 @@ fn open_ssh_connection_is_a_login_that_ends() {
     }
 
     let selected = alice
-        .run(lab, &format!("{SSH} --task selectsession --sid farm"))
+        .run(lab, &format!("{SSH} --task selectsession --sid auto"))
         .unwrap();
     let keys = site.script(
         S1,
@@ -124,7 +128,18 @@ fn open_ssh_connection_is_a_login_that_ends() {
     for user in ["alice", "bob"] {
         ssh(user, "-MNf </dev/null >/dev/null 2>&1");
     }
-    operate_farm(lab, &["end-logins", "bob"]);
+    let (_desktop, session) = site.start_session(BROKER, "bob", "Farm");
+    lab.wait_until_connected(&session);
+    wait_until(|| {
+        let listed = operate_farm(lab, &["sessions"]);
+        Progress::when(listed.contains("running"), || listed)
+    });
+    let said = operate_farm(lab, &["end-logins", "bob"]);
+    assert!(
+        said.contains(&format!("{} is suspended", session.id)),
+        "{said}"
+    );
+    assert_eq!(lab.sessions(S1, "bob").unwrap()[0].state, "S");
     assert!(is_ended("bob"));
     assert!(list_again("alice").contains("[farm]"));
     site.script(BROKER, "echo alice:other | chpasswd");
