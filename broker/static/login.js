@@ -9,7 +9,7 @@ const SILENCE_TIMEOUT = 15_000;
 const OPENING_TIMEOUT = 5_000;
 
 // With only single sign-on, there is none.
-const form = document.forms[0];
+const form = /** @type {HTMLFormElement} */ (document.querySelector("form[action^=login]"));
 const button = /** @type {HTMLButtonElement} */ (form?.querySelector("button"));
 const password = /** @type {HTMLInputElement} */ (form?.elements.namedItem("password"));
 
@@ -102,5 +102,5 @@ async function removeDownloads() {
   await Promise.all(names.map((name) => storage.removeEntry(name)));
 }
 
-// "Log out" leads to this form. Not all browsers have the storage.
-removeDownloads().catch(() => {});
+// "Log out" leads to this form. While the login lasts, another tab may be saving a file. Not all browsers have the storage.
+if (!document.querySelector("form[action=logout]")) removeDownloads().catch(() => {});

@@ -22,7 +22,7 @@
  *   | { is: "address", address: string }
  *   | { is: "shown", server: string, session: string, has_frames?: boolean }
  *   | { is: "end", text: string, may_pass: boolean, needs_login: boolean, next?: NextAction, stuck?: Place | null,
- *       others?: OtherSession[] }} ServerMessage
+ *       others?: OtherSession[], has_logged_out?: boolean }} ServerMessage
  */
 
 /**

@@ -233,6 +233,10 @@ pub enum Report {
     NoWindow(Vec<SessionId>),
     /// The user's search path lacks the program of an application. On standard error.
     NotInstalled,
+    /// A screen lock covers the desktop. Before VNC or frames begin if it is locked already, and later on standard error.
+    Locked,
+    /// The lock has gone. On standard error.
+    Unlocked,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -378,6 +382,8 @@ impl Report {
                     .collect::<Option<_>>()?,
             )),
             "not-installed" => Some(Self::NotInstalled),
+            "locked" => Some(Self::Locked),
+            "unlocked" => Some(Self::Unlocked),
             _ => None,
         }
     }
@@ -404,6 +410,8 @@ impl fmt::Display for Report {
                 ids.iter().try_for_each(|id| write!(f, " {id}"))
             }
             Self::NotInstalled => f.write_str("not-installed"),
+            Self::Locked => f.write_str("locked"),
+            Self::Unlocked => f.write_str("unlocked"),
         }
     }
 }
@@ -545,6 +553,8 @@ mod tests {
             Report::Started,
             Report::Taken,
             Report::NotInstalled,
+            Report::Locked,
+            Report::Unlocked,
             Report::NoWindow(Vec::new()),
             Report::NoWindow(vec![id.clone(), id.clone()]),
         ];

@@ -308,6 +308,8 @@ pub(crate) fn assert_kinds_need_permission_and_programs(host: &Host<'_>, user: &
 }
 
 pub(crate) fn end_sessions(host: &Host<'_>, user: &User<'_>) {
+    // Without a suspension, the end of a desktop would log its browser out.
+    user.does("js('document.querySelector(`#leave`)?.click()'), wait(lambda: js('return location.pathname.endsWith(`/`)'), 'the list')");
     as_alice(
         host,
         "rm -f typed; x2golistsessions | cut -d '|' -f 2 | xargs -r -n 1 x2goterminate-session",

@@ -73,6 +73,7 @@ mod replicas_restarted;
 mod repository;
 mod requests;
 mod same_desktop;
+mod screen_locks;
 mod second_broker;
 mod second_factor;
 mod separate_accounts;

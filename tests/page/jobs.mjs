@@ -185,3 +185,16 @@ test("a tree beyond the limits is refused, and so is a loop", async () => {
   const loop = folder(() => [loop, loop]);
   await assert.rejects(drop(loop), /at most 64 deep/);
 });
+
+test("a job waits while the desktop is locked", async () => {
+  const site = new Site();
+  site.queue.setLocked(true);
+  const waits = new Promise((resolve) => {
+    site.view.showWaiting = (text) => text.includes("Unlock") && resolve();
+  });
+  const result = site.run(jobOf(many(2)));
+  await waits;
+  assert.equal(site.nRoundTrips, 0);
+  site.queue.setLocked(false);
+  assert.deepEqual(await result, { text: "Uploaded 2 files to /d." });
+});

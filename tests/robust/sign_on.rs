@@ -1,7 +1,7 @@
 //! The broker's part of single sign-on, with an authservice that takes each code as the name of its user.
 
 use std::io::{Read as _, Write as _};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -137,6 +137,42 @@ fn refusal_asks_the_provider_for_a_new_login_until_one_succeeds() {
     attempt.cookie += &format!("; {NEW_LOGIN}");
     assert_eq!(is_kept(&attempt.finish("error=access_denied")), None);
     assert_eq!(is_kept(&attempt.finish("code=alice")), Some(false));
+}
+
+#[test]
+fn logins_of_one_browser_end_together_and_the_provider_asks_again() {
+    let (farm, codes) = up(PLAN);
+    let log_in = |earlier: &str| {
+        locked(&codes).clear();
+        let mut attempt = Attempt::begin(farm.http, "", "same-origin");
+        attempt.cookie += &format!("; {earlier}");
+        let granted = attempt.finish("code=alice");
+        cookies(&granted)[0].split(';').next().unwrap().to_owned()
+    };
+    let get = |path: &str, cookie: &str| {
+        let answer = farm
+            .client()
+            .get_with(path, &[&format!("Cookie: {cookie}")]);
+        answer.unwrap()
+    };
+    let [first, of_other_browser] = ["a=1", "a=2"].map(log_in);
+    let second = log_in(&first);
+    let mut cancelled = Attempt::begin(farm.http, "", "same-origin");
+    cancelled.cookie += &format!("; {second}");
+    let form = cancelled.finish("error=access_denied").text();
+    assert!(form.contains("still logged in as: <b>alice"), "{form}");
+
+    let mut stream = TcpStream::connect(farm.http).unwrap();
+    let head = format!("Host: broker\r\nSec-Fetch-Site: same-origin\r\nCookie: {first}");
+    write!(stream, "POST /sessions/logout HTTP/1.1\r\n{head}\r\n\r\n").unwrap();
+    stream.read_exact(&mut [0]).unwrap();
+    for (cookie, has_ended) in [(first, true), (second, true), (of_other_browser, false)] {
+        let page = get("/sessions/", &cookie).text();
+        assert_eq!(!page.contains("Log out"), has_ended, "{page}");
+        let answer = get("/sessions/authorize", &cookie);
+        let location = answer.header("location").unwrap();
+        assert_eq!(location.ends_with("&prompt=login"), has_ended);
+    }
 }
 
 #[test]

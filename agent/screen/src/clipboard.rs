@@ -15,14 +15,14 @@ use x11rb::connection::Connection as _;
 use x11rb::protocol::Event;
 use x11rb::protocol::xfixes::{ConnectionExt as _, SelectionEventMask};
 use x11rb::protocol::xproto::{
-    AtomEnum, ConnectionExt as _, CreateWindowAux, EventMask, PropMode, SELECTION_NOTIFY_EVENT,
-    SelectionNotifyEvent, SelectionRequestEvent, Window, WindowClass,
+    AtomEnum, ConnectionExt as _, EventMask, PropMode, SELECTION_NOTIFY_EVENT,
+    SelectionNotifyEvent, SelectionRequestEvent, Window,
 };
 use x11rb::rust_connection::RustConnection;
 use x11rb::wrapper::ConnectionExt as _;
 use x11rb::{CURRENT_TIME, NONE};
 
-use crate::x11::root_of;
+use crate::x11::create_hidden_window;
 
 x11rb::atom_manager! {
     Atoms: AtomsCookie { CLIPBOARD, INCR, PRIMARY, TARGETS, UTF8_STRING, }
@@ -40,7 +40,7 @@ pub(super) struct Clipboard {
 impl Clipboard {
     /// Starts a thread that answers the programs of this display.
     pub(super) fn start(x: RustConnection) -> Result<Self> {
-        let window = create_window(&x)?;
+        let window = create_hidden_window(&x)?;
         let atoms = Atoms::new(&x)?.reply()?;
         let (text, current) = watch::channel(None);
         let x = Arc::new(x);
@@ -70,7 +70,7 @@ impl Clipboard {
 
     /// Starts a thread that offers here each text that is copied in `session`.
     pub(super) fn mirror(self, session: RustConnection) -> Result<()> {
-        let window = create_window(&session)?;
+        let window = create_hidden_window(&session)?;
         let atoms = Atoms::new(&session)?.reply()?;
         let (selection, utf_8) = (atoms.CLIPBOARD, atoms.UTF8_STRING);
         session.xfixes_query_version(2, 0)?.reply()?;
@@ -125,24 +125,6 @@ impl Clipboard {
         }
         Ok(())
     }
-}
-
-fn create_window(x: &RustConnection) -> Result<Window> {
-    let window = x.generate_id()?;
-    x.create_window(
-        0,
-        window,
-        root_of(x)?,
-        0,
-        0,
-        1,
-        1,
-        0,
-        WindowClass::INPUT_ONLY,
-        0,
-        &CreateWindowAux::new(),
-    )?;
-    Ok(window)
 }
 
 /// Follows section 2.2 of the ICCCM.

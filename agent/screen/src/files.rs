@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use super::frames::{Channel, Output};
 use super::idle::TransferActivity;
+use super::screen_lock::ScreenLock;
 use download::Download;
 use folders::{Listing, RawPath};
 use reason::{for_older_pages, reason_of};
@@ -122,7 +123,10 @@ enum Transfer {
 
 struct FileServer {
     allowed: Files,
+    lock: ScreenLock,
     transfer: Transfer,
+    /// The page has begun to upload a series of files, which it ends with [`FileCommand::Close`].
+    is_in_series: bool,
     slot: Slot,
     /// Called again and again, since the desktop may start after the connection.
     desktop_umask: Box<dyn Fn() -> Mode + Send>,
@@ -135,10 +139,11 @@ pub(super) fn serve(
     output: Output,
     mut activity: TransferActivity,
     leftover: &Leftover,
+    lock: ScreenLock,
     desktop_umask: impl Fn() -> Mode + Send + 'static,
 ) -> SyncSender<(Channel, Vec<u8>)> {
     let (sender, frames) = sync_channel::<(Channel, Vec<u8>)>(MAX_WAITING);
-    let mut server = FileServer::new(allowed, leftover, desktop_umask);
+    let mut server = FileServer::new(allowed, leftover, lock, desktop_umask);
     thread::spawn(move || {
         frames.iter().try_for_each(|(channel, content)| {
             let reply = server.answer(channel, &content);
@@ -158,11 +163,14 @@ impl FileServer {
     fn new(
         allowed: Files,
         leftover: &Leftover,
+        lock: ScreenLock,
         desktop_umask: impl Fn() -> Mode + Send + 'static,
     ) -> Self {
         Self {
             allowed,
+            lock,
             transfer: Transfer::None,
+            is_in_series: false,
             slot: leftover.slot(),
             desktop_umask: Box::new(desktop_umask),
             last_umask: None,
@@ -186,6 +194,7 @@ impl FileServer {
     }
 
     fn handle(&mut self, command: FileCommand) -> Result<FileReply> {
+        self.check_lock(&command)?;
         // A list may come in the middle of a transfer. After any other order, the transfer goes on only if that succeeds.
         if let FileCommand::List { folder, filter } = command {
             ensure!(
@@ -254,6 +263,29 @@ impl FileServer {
                 bail!(text!("The transfer has ended."))
             }
         }
+    }
+
+    /// Behind a lock, only what has begun before goes on.
+    fn check_lock(&mut self, command: &FileCommand) -> Result<()> {
+        let is_unlocked = !self.lock.is_locked();
+        let is_allowed = match command {
+            FileCommand::List { .. } => is_unlocked,
+            FileCommand::Open { .. } | FileCommand::Archive { .. } => {
+                self.is_in_series = false;
+                is_unlocked
+            }
+            FileCommand::Create { .. } | FileCommand::Mkdir(_) => {
+                self.is_in_series |= is_unlocked;
+                self.is_in_series
+            }
+            FileCommand::Close => {
+                self.is_in_series = false;
+                true
+            }
+            FileCommand::Finish { .. } | FileCommand::Read { .. } => true,
+        };
+        ensure!(is_allowed, text!("Unlock the desktop first."));
+        Ok(())
     }
 
     fn begin_download(&mut self, open: impl FnOnce() -> Result<Download>) -> Result<FileReply> {

@@ -24,6 +24,8 @@ pub(super) enum Channel {
     FileData = 6,
     /// JSON: the windows of a rootless session, and the menu of published applications.
     Applications = 7,
+    /// JSON: whether the desktop is locked.
+    Lock = 8,
 }
 
 /// The way to the page, for several threads.

@@ -5,6 +5,8 @@ use std::io::{self, Read, Write};
 
 use proto::screen::Size;
 
+use crate::screen_lock::ScreenLock;
+
 /// What the browser does.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -54,10 +56,12 @@ impl Modifiers {
 }
 
 /// Copies until `from` ends, and reports each message. Asks for `new_size` once the browser has named its encodings.
+/// Drops the messages about the clipboard while the desktop is locked.
 pub(super) fn forward(
     mut from: impl Read,
     mut to: impl Write,
     mut new_size: Option<Size>,
+    lock: &ScreenLock,
     mut report: impl FnMut(Action),
 ) -> io::Result<()> {
     let mut buffer = [0; 4096];
@@ -78,6 +82,18 @@ pub(super) fn forward(
         head.resize(length, 0);
         from.read_exact(head.get_mut(1..).unwrap_or_default())?;
         let mut body = from.by_ref().take(body_length(&head));
+        if head.first() == Some(&CUT_TEXT) && lock.is_locked() {
+            report(Action::Other);
+            // Without the capabilities from the handshake, the VNC server would send each copy unasked.
+            body.by_ref().take(1).read_to_end(&mut head)?;
+            if matches!(*head, [_, _, _, _, 0x80..=0xff, _, _, _, flags] if flags & CAPABILITIES != 0)
+            {
+                to.write_all(&head)?;
+                io::copy(&mut body, &mut to)?;
+            }
+            io::copy(&mut body, &mut io::sink())?;
+            continue;
+        }
         // noVNC itself sends only the extended kind, whose length is negative.
         if let [CUT_TEXT, _, _, _, 0..0x80, ..] = *head {
             let mut text = Vec::new();
@@ -162,6 +178,9 @@ const MODIFIERS: std::ops::RangeInclusive<u32> = 0xffe1..=0xffee;
 const CONTROL: [u32; 2] = [0xffe3, 0xffe4];
 const ALT: [u32; 2] = [0xffe9, 0xffea];
 
+/// In the first byte of a message of the extended clipboard.
+const CAPABILITIES: u8 = 1;
+
 const SET_PIXEL_FORMAT: u8 = 0;
 const SET_ENCODINGS: u8 = 2;
 const UPDATE_REQUEST: u8 = 3;
@@ -177,14 +196,18 @@ const QEMU_KEY: u8 = 255;
 mod tests {
     use proptest::prelude::{any, prop, proptest};
 
-    use super::{Action, forward};
+    use super::{Action, ScreenLock, forward};
 
     const HANDSHAKE: &[u8] = b"RFB 003.008\n\x01\x01";
 
     fn forwarded(messages: &[u8]) -> (Vec<u8>, Vec<Action>) {
+        forwarded_with(messages, &ScreenLock::default())
+    }
+
+    fn forwarded_with(messages: &[u8], lock: &ScreenLock) -> (Vec<u8>, Vec<Action>) {
         let (mut sent, mut keys) = (Vec::new(), Vec::new());
         let input = [HANDSHAKE, messages].concat();
-        let _ended = forward(input.as_slice(), &mut sent, None, |action| {
+        let _ended = forward(input.as_slice(), &mut sent, None, lock, |action| {
             keys.push(action);
         });
         keys.retain(|action| *action != Action::Other);
@@ -245,6 +268,21 @@ mod tests {
             let expected = (pointer.to_vec(), vec![Action::Paste(vec![b'x'; kept])]);
             assert!(forwarded(&messages) == expected, "{length}");
         }
+    }
+
+    #[test]
+    fn locked_desktop_gets_keys_but_shares_no_clipboard() {
+        let lock = ScreenLock::default();
+        lock.set(true);
+        let capabilities = [
+            6, 0, 0, 0, 0xff, 0xff, 0xff, 0xf8, 0x1f, 0, 0, 1, 0, 0, 0, 0,
+        ];
+        let request = [6, 0, 0, 0, 0xff, 0xff, 0xff, 0xfc, 2, 0, 0, 1];
+        let pastes = [6, 0, 0, 0, 0, 0, 0, 1, b'a', 6, 0, 0, 0, 0, 0, 0, 0];
+        let key = [4, 1, 0, 0, 0, 0, 0, 0x61];
+        let messages = [&capabilities[..], &request, &pastes, &key].concat();
+        let expected = ([&capabilities[..], &key].concat(), vec![Action::Key(0x61)]);
+        assert_eq!(forwarded_with(&messages, &lock), expected);
     }
 
     proptest! {

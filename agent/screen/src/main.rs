@@ -30,6 +30,7 @@ mod runtime_dir;
 #[cfg(test)]
 #[path = "../../../tests/page/samples.rs"]
 mod samples;
+mod screen_lock;
 mod session;
 mod session_id;
 mod sound;

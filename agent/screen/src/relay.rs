@@ -1,7 +1,7 @@
 //! The threads that carry the picture, the keys, the sound and the files of one browser.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -23,6 +23,7 @@ use super::input::{self, Action};
 use super::keymap::Keymap;
 use super::link::Endpoints;
 use super::recorder::{Codec, Recorder};
+use super::screen_lock::{LockWatch, ScreenLock};
 use super::session::allowed_clipboard;
 use super::startup::StartupWatch;
 use super::umask::desktop_umask;
@@ -49,7 +50,7 @@ struct Extras {
     runtime: Handle,
 }
 
-/// The first frame: what the page may use.
+/// What the page may use.
 #[derive(Serialize)]
 struct Capabilities {
     sound: bool,
@@ -104,11 +105,19 @@ impl Relay {
         // Unlike standard output, a file has no line buffer.
         let output = Output::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
         let leftover = Leftover::default();
+        let lock = ScreenLock::default();
+        let lock_watch = (!request.session.kind().is_rootless())
+            .then(|| LockWatch::new(display.connect()?, lock.clone()))
+            .transpose()?;
+        if lock.is_locked() {
+            output.send_plain(format!("{}\n", Report::Locked).as_bytes())?;
+        }
+        let page = request.tab.map(|_| output.clone());
         let from_page: Box<dyn Read + Send> = if request.tab.is_some() {
             let activity = TransferActivity::new(display.connect()?)?;
-            output.send_plain(format!("{}\n", Report::Frames(session.clone())).as_bytes())?;
+            output.send_plain(format!("{}\n", Report::Frames(session)).as_bytes())?;
             let mut extras =
-                Extras::start(endpoints, session, &request, &output, activity, &leftover)?;
+                Extras::start(endpoints, &request, &output, activity, &leftover, &lock)?;
             copy_picture(from_vnc, move |bytes| output.send(Channel::Vnc, bytes));
             Box::new(VncReader::new(io::stdin(), move |channel, content| {
                 extras.receive(channel, content);
@@ -118,9 +127,12 @@ impl Relay {
             copy_picture(from_vnc, move |bytes| output.send_plain(bytes));
             Box::new(io::stdin())
         };
+        if let Some(lock_watch) = lock_watch {
+            lock_watch.start(move |is_locked| report_lock(is_locked, page.as_ref()));
+        }
         let (hearing, heard) = watch::channel(());
         thread::spawn(move || {
-            input::forward(from_page, to_vnc, new_size, |action| {
+            input::forward(from_page, to_vnc, new_size, &lock, |action| {
                 hearing.send_replace(());
                 // Without a change of the map, the keys of the layout still arrive.
                 let _failed = match action {
@@ -143,12 +155,13 @@ impl Relay {
 impl Extras {
     fn start(
         endpoints: Endpoints,
-        session: SessionId,
         request: &ScreenRequest,
         output: &Output,
         activity: TransferActivity,
         leftover: &Leftover,
+        lock: &ScreenLock,
     ) -> Result<Self> {
+        let session = SessionId::parse(&endpoints.session)?;
         let offer = Capabilities {
             sound: endpoints.sound.is_some(),
             upload: request.files.allows_upload,
@@ -157,6 +170,7 @@ impl Extras {
             paste: request.clipboard.allows_paste,
             copy: request.clipboard.allows_copy,
         };
+        output.send_json(Channel::Lock, &lock.is_locked())?;
         output.send_json(Channel::Control, &offer)?;
         // The thread that reads keys must not wait for the output.
         let (echoes, to_echo) = sync_channel::<Vec<u8>>(MAX_ECHOES);
@@ -193,6 +207,7 @@ impl Extras {
                 output.clone(),
                 activity,
                 leftover,
+                lock.clone(),
                 move || desktop_umask(&session),
             ),
             recorder: None,
@@ -209,7 +224,8 @@ impl Extras {
                     self.handle(control);
                 }
             }
-            Channel::Vnc | Channel::Opus | Channel::Pcm | Channel::Applications => {}
+            Channel::Vnc | Channel::Opus | Channel::Pcm | Channel::Applications | Channel::Lock => {
+            }
         }
     }
 
@@ -238,6 +254,18 @@ impl Extras {
             }
         }
     }
+}
+
+/// Tells the broker, and the page if it reads frames.
+fn report_lock(is_locked: bool, page: Option<&Output>) {
+    let report = if is_locked {
+        Report::Locked
+    } else {
+        Report::Unlocked
+    };
+    // If either is gone, the connection ends anyway.
+    let _ = io::stderr().write_all(format!("{report}\n").as_bytes());
+    let _ = page.map(|page| page.send_json(Channel::Lock, &is_locked));
 }
 
 fn copy_picture(mut from_vnc: UnixStream, send: impl Fn(&[u8]) -> io::Result<()> + Send + 'static) {

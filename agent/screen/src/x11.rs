@@ -16,7 +16,9 @@ use proto::screen::Keyboard;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use x11rb::connection::Connection as _;
-use x11rb::protocol::xproto::{AtomEnum, ConnectionExt as _, MapState, Window, WindowClass};
+use x11rb::protocol::xproto::{
+    AtomEnum, ConnectionExt as _, CreateWindowAux, MapState, Window, WindowClass,
+};
 use x11rb::reexports::x11rb_protocol::xauth::{Family, get_auth};
 use x11rb::rust_connection::{DefaultStream, RustConnection};
 
@@ -47,6 +49,24 @@ pub(super) fn with_display<T: Send + 'static>(
 
 pub(crate) fn root_of(connection: &RustConnection) -> Result<Window> {
     Ok(connection.setup().roots.first().context("no screen")?.root)
+}
+
+pub(crate) fn create_hidden_window(x: &RustConnection) -> Result<Window> {
+    let window = x.generate_id()?;
+    x.create_window(
+        0,
+        window,
+        root_of(x)?,
+        0,
+        0,
+        1,
+        1,
+        0,
+        WindowClass::INPUT_ONLY,
+        0,
+        &CreateWindowAux::new(),
+    )?;
+    Ok(window)
 }
 
 /// Returns the windows that a window manager gets, the lowest one first.

@@ -250,7 +250,8 @@ impl AuthIds {
 
 /// If there are no random bytes, logs an error and returns None: the client then sends its password
 /// again.
-fn draft(attempt: Attempt<'_>, facts: Facts) -> Option<Draft> {
+fn draft(attempt: Attempt<'_>, mut facts: Facts) -> Option<Draft> {
+    facts.nonce = authid::chain::continued(facts.nonce, attempt.terms.continues);
     Draft::new(facts, attempt.audience, &attempt.config.mechanism)
         .inspect_err(log_failure)
         .ok()

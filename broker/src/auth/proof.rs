@@ -5,6 +5,7 @@ use proto::logins::Login;
 use proto::logins::LoginRules;
 use proto::{BrokerUser, Secret, Username, v1};
 
+use super::authid::chain::Chain;
 use super::person::Person;
 use crate::net::ClientAddress;
 
@@ -53,6 +54,8 @@ pub struct Terms {
     pub may_issue: bool,
     /// What a password in the request is good for.
     pub password: PasswordUse,
+    /// The chain of the browser's previous login. The new one takes its ID, so that a lock or a logout binds both.
+    pub continues: Option<Chain>,
 }
 
 /// What a password in a request is good for.
@@ -73,6 +76,7 @@ impl Terms {
         uses_up: false,
         may_issue: false,
         password: PasswordUse::Remembered,
+        continues: None,
     };
 
     /// Those of most requests.
@@ -80,6 +84,7 @@ impl Terms {
         uses_up: true,
         may_issue: true,
         password: PasswordUse::LogIn,
+        continues: None,
     };
 }
 

@@ -15,6 +15,7 @@ use super::authid::Facts;
 use super::failures::{Failures, LoginNews, MAX_KNOWN_BYTES};
 use super::guard::FailureCounts;
 use super::proof::WhyDenied;
+use super::tabs::BrowserTabs;
 use super::used_authids::{Used, UsedAuthIds};
 use crate::access::ended_logins::LoginEnds;
 
@@ -25,6 +26,7 @@ pub struct SharedState {
     used_authids: Mutex<UsedAuthIds>,
     failures: Mutex<Failures>,
     pub ended: LoginEnds,
+    pub tabs: Arc<BrowserTabs>,
     pub(super) used: broadcast::Sender<UsedAt>,
     pub(super) logins: broadcast::Sender<LoginNews>,
 }
@@ -35,6 +37,7 @@ pub(super) type UsedAt = (Used, Instant);
 impl SharedState {
     pub(super) fn new(clock: Clock, failures: Failures) -> Self {
         Self {
+            tabs: Arc::new(BrowserTabs::new(clock.clone())),
             clock,
             used_authids: Mutex::default(),
             failures: Mutex::new(failures),
@@ -50,13 +53,15 @@ impl SharedState {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the used AUTHIDs and the known addresses of users, and returns the task that stores them at `stop`.
+    /// Reads the used AUTHIDs, the known addresses of users and the tabs of browsers, and returns the task that stores them at `stop`.
     pub fn keep_in(
         self: &Arc<Self>,
         directory: &Path,
         stop: CancellationToken,
     ) -> Result<impl Future<Output = ()> + use<>, FileError> {
         let [used, known] = ["used-authids", "known-addresses"].map(|name| directory.join(name));
+        let tabs = directory.join("browser-tabs");
+        self.tabs.load(&tabs)?;
         self.used_authids().load(&used, self.now())?;
         self.failures()
             .add_known(&read_optional_up_to(&known, MAX_KNOWN_BYTES)?);
@@ -65,13 +70,14 @@ impl SharedState {
             stop.cancelled().await;
             let stored = tokio::task::spawn_blocking(move || {
                 this.used_authids().store(&used)?;
+                this.tabs.store(&tabs)?;
                 write_file(&known, this.failures().known_as_text(this.now()), PRIVATE)
             });
             if let Ok(Err(error)) = stored.await {
                 let error = runtime::chain_text(&error);
                 tracing::warn!(
                     error,
-                    "the next start may not know the used AUTHIDs, nor the addresses of users"
+                    "the next start may not know the used AUTHIDs, the addresses of users, or the locked desktops"
                 );
             }
         })

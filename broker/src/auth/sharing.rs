@@ -9,7 +9,7 @@
 //! wrong passwords. Logins from before the call are not sent. Xpra gateways follow this stream, too,
 //! and report the failures at their own port to one of the replicas.
 //!
-//! The first stream also carries the logins that have been ended.
+//! The first stream also carries the logins that have been ended, and the tabs of browsers.
 //!
 //! In the gRPC messages, used AUTHIDs are called spent.
 
@@ -37,7 +37,7 @@ use super::shared_state::SharedState;
 use crate::farm::authorise;
 pub use follow::Follower;
 pub use follow::follow_logins;
-use messages::{login_in, message_of, message_of_ended};
+use messages::{login_in, message_of, message_of_ended, message_of_tabs};
 
 /// gRPC service for replicas that follow this one.
 #[derive(Debug)]
@@ -167,9 +167,11 @@ async fn send_used(
 ) {
     // Subscribes before reading the list, so that no AUTHID is missed in between.
     let mut receiver = shared.used.subscribe();
-    let all = shared.used_authids().all();
-    for part in all.chunks(MAX_PER_MESSAGE) {
-        if follower.send(Ok(message_of(part))).await.is_err() {
+    let mut tabs = shared.tabs.changes.subscribe();
+    let (all, all_tabs) = (shared.used_authids().all(), shared.tabs.all());
+    let of_tabs = all_tabs.chunks(MAX_PER_MESSAGE).map(message_of_tabs);
+    for message in all.chunks(MAX_PER_MESSAGE).map(message_of).chain(of_tabs) {
+        if follower.send(Ok(message)).await.is_err() {
             return;
         }
     }
@@ -183,6 +185,13 @@ async fn send_used(
             Ok(()) = ended.changed() => {
                 let message = message_of_ended(&ended.borrow_and_update());
                 if follower.send(Ok(message)).await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            tab = tabs.recv() => {
+                let Ok(tab) = tab else { return };
+                if follower.send(Ok(message_of_tabs(&[tab]))).await.is_err() {
                     return;
                 }
                 continue;

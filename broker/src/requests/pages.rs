@@ -14,9 +14,13 @@ use super::open_servers::OpenServers;
 use super::request::{Request, Task};
 use super::selected::{GivenKey, SelectedAgent};
 use super::{Answer, Broker, WantedDesktop};
-use crate::auth::{Authenticated, Credentials, Granted, ServerGuesses, Terms, WhyDenied, WhyKept};
+use crate::auth::tabs::BrowserTabs;
+use crate::auth::{
+    Authenticated, CookieLogin, Credentials, Granted, ServerGuesses, Terms, WhyDenied, WhyKept,
+};
 use crate::config::{AuthConfig, Mechanism};
 use crate::farm::names::ServerAddress;
+use crate::farm::view::FarmView;
 use crate::live_config::{Backend, Settings};
 use crate::net::ClientAddress;
 use crate::profiles::BrowserOptions;
@@ -64,6 +68,8 @@ pub struct Desktop {
 #[error("{}", self.text())]
 pub enum NoDesktop {
     LoggedOut,
+    /// A screen lock restricts the login.
+    Locked,
     Unchecked,
     NoSuchProfile,
     Limit,
@@ -76,6 +82,9 @@ impl NoDesktop {
     pub fn text(&self) -> Text {
         match self {
             Self::LoggedOut => text!("You are no longer logged in."),
+            Self::Locked => {
+                text!("A desktop in this browser was locked. Unlock it, or log in again.")
+            }
             Self::Unchecked => text!("Your login can't be checked at the moment."),
             Self::NoSuchProfile => text!("You may not open this desktop in a browser."),
             Self::Limit => {
@@ -322,6 +331,21 @@ impl PageGate {
         let backend = self.backend(&self.settings())?;
         let authenticator = &self.broker.authenticator;
         authenticator.begin_server_guesses(&backend.auth, account, server, client)
+    }
+
+    /// Returns None unless this farm has signed the cookie.
+    pub fn cookie_login(&self, credentials: &Credentials) -> Option<CookieLogin> {
+        let auth = self.backend(&self.settings()).ok()?.auth;
+        let authenticator = &self.broker.authenticator;
+        authenticator.cookie_login(&auth, &credentials.authid)
+    }
+
+    pub fn tabs(&self) -> &Arc<BrowserTabs> {
+        &self.broker.authenticator.shared().tabs
+    }
+
+    pub fn view(&self) -> Arc<FarmView> {
+        self.broker.services.feed.view()
     }
 
     /// Ends the login of a cookie. No script, ACL or service can prevent that.

@@ -29,6 +29,7 @@ pub use crate::web::common::{Language, OtherSession};
 use ending::{EndReason, ServerFailure};
 pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
 use opening::Opening;
+use relay::alongside;
 pub(super) use ssh::connect;
 
 impl<G: DesktopGate> DesktopServices<G> {
@@ -58,6 +59,7 @@ impl<G: DesktopGate> DesktopServices<G> {
             })
             .await?;
         request.credentials.as_ref().ok_or(NoDesktop::LoggedOut)?;
+        let tab = self.gate.begin_tab(request);
         let (mut opening, selected) = Opening::begin(self, browser, request).await?;
         let permit = self
             .limits
@@ -82,10 +84,17 @@ impl<G: DesktopGate> DesktopServices<G> {
                 let node = &desktop.node;
                 let session = &shown.session;
                 info!(%user, %client, %node, %session, "a browser shows a desktop");
-                alongside(watching, shown.relay(browser, &self.feed, desktop, &logout)).await
+                let relay = shown.relay(browser, tab, &self.feed, desktop, &logout);
+                alongside(watching, relay).await
             }
-            Err(end) => end,
+            Err(end) => {
+                drop(tab);
+                end
+            }
         };
+        if matches!(end, EndReason::Quit) && self.gate.log_out_if_unused(request, desktop) {
+            end = EndReason::QuitAndLoggedOut;
+        }
         if let EndReason::Server(failure) = &mut end {
             match Box::pin(self.find_handover(failure, request, &desktop.node)).await {
                 Some(handover) => end = handover,
@@ -158,15 +167,6 @@ impl<G: DesktopGate> DesktopServices<G> {
         if FAILURES.record(node.clone()).is_some() {
             warn!(%user, %client, %node, error, "a browser got no desktop");
         }
-    }
-}
-
-/// Drives `background` until `work` is done.
-async fn alongside<T>(background: impl Future<Output = !>, work: impl Future<Output = T>) -> T {
-    tokio::select! {
-        biased;
-        never = background => match never {},
-        done = work => done,
     }
 }
 

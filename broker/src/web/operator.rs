@@ -138,13 +138,13 @@ fn router(page: Arc<Page>) -> Router {
             "/server/{node}/session/{id}",
             get(ask_about_session).post(commands::act),
         )
-        .route("/logout", post(login::log_out))
         .route_layer(middleware::from_fn_with_state(
             Arc::clone(&page),
             login::require,
         ));
     Router::new()
         .merge(for_operators)
+        .route("/logout", post(login::log_out))
         .route("/login", get(login::form).post(login::log_in))
         .route("/login-socket", get(login::socket))
         .merge(login_scripts(""))

@@ -8,6 +8,7 @@
 mod card;
 mod commands;
 mod desktop_gate;
+mod locked;
 mod login;
 mod logo;
 mod offers;
@@ -20,13 +21,14 @@ mod sign_on;
 mod socket;
 mod state;
 mod viewer;
+mod visitor;
 
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use axum::routing::{get, post};
+use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use http::{HeaderMap, StatusCode, Uri, header};
 use proto::Text;
@@ -38,6 +40,7 @@ use crate::web::common::{Language, STYLE, is_from_other_site, login_scripts, pro
 pub use login::credentials_in;
 use state::PageState;
 pub use state::UserPage;
+use visitor::Visitor;
 
 /// Returns the routes of the page. All links are relative, since the broker can have a base path.
 pub fn router(page: UserPage) -> Router {
@@ -59,6 +62,10 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/sign-on", get(sign_on::to_public_address))
         .route("/sessions/authorize", get(sign_on::to_provider))
         .route("/sessions/callback", get(sign_on::callback))
+        .route(
+            "/sessions/provider-login",
+            put(provider_login::change).delete(provider_login::change),
+        )
         .route_layer(only_if(|config| config.login_methods.has_sign_on()));
     Router::new()
         .merge(with_password)
@@ -125,13 +132,14 @@ async fn choose_language(
 
 async fn sessions(
     State(page): PageState,
-    Extension(language): Extension<Language>,
+    visitor: Visitor,
     Extension(client): Extension<ClientAddress>,
     headers: HeaderMap,
 ) -> Response {
     match page.user(&headers, client).await {
-        Some(user) => page.list(&language, &user, Text::default()),
-        None => page.login_form(&language, Text::default(), "", &Uri::default()),
+        Ok(user) if user.restricted.is_some() => page.locked_form(&visitor, &user, &Uri::default()),
+        Ok(user) => page.list(&visitor.language, &user, Text::default()),
+        Err(why) => page.without_login(&visitor, why, &Uri::default()),
     }
 }
 

@@ -90,9 +90,10 @@ export class Clipboard {
    * that loses answers to the program that is pasting.
    * @param {Uint8Array} message
    */
-  admits(message) {
+  admits(message, isLocked = false) {
     const isRequest = message[0] === CUT_TEXT && message[4] >= 0x80 && message[8] === 2;
     if (!isRequest) return true;
+    if (isLocked) return false;
     this.#sentAt = this.#recentlySent();
     if (this.#sentAt.shift() !== undefined) return false;
     this.#isDesktopNewer = true;

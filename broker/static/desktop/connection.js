@@ -27,6 +27,7 @@ const RECONNECT_TIMEOUT = 120_000;
  * @property {(prompt: import("../messages.js").Prompt, socket: WebSocket) => void} onPrompt
  * @property {import("./frames.js").Send} onFrame
  * @property {(text: string) => void} [onWarning]
+ * @property {() => void} [onLogout] The login has ended with the session.
  * @property {() => void} onHeartbeat The broker expects a sign of life.
  */
 
@@ -145,6 +146,10 @@ export class Connection {
       case "end":
         if (message.may_pass && this.#wasShown) return this.#fail(message.text);
         this.#close();
+        if (message.has_logged_out) {
+          this.wanted.delete("session");
+          this.#page.onLogout?.();
+        }
         // A broker of version 0.2.0 names no next step.
         return this.#enter({
           is: "ended",

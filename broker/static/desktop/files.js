@@ -29,6 +29,7 @@ export class FilePanel {
   #allowed = {};
   /** The folder in the list; null for the home folder. @type {string | null} */
   #folder = null;
+  #isLocked = false;
   #queue = new TransferQueue();
   #listing = Promise.resolve();
   #nLists = 0;
@@ -59,13 +60,29 @@ export class FilePanel {
   attach(link, allowed = {}) {
     this.#queue.attach(link);
     this.#allowed = allowed;
-    button.hidden = !allowed.upload && !allowed.download;
+    this.#showButton();
     button.textContent = allowed.download ? tr("Files") : tr("Upload");
     element("upload", HTMLButtonElement).hidden = !allowed.upload;
     element("upload-folder", HTMLButtonElement).hidden = !allowed.upload || !allowed.folders;
-    element("folders", HTMLButtonElement).hidden = !allowed.upload || !allowed.folders || Boolean(allowed.download);
     element("archive", HTMLButtonElement).hidden = !allowed.folders;
     if (!allowed.download) browser.hidden = true;
+  }
+
+  /** @param {boolean} isLocked */
+  setLocked(isLocked) {
+    this.#isLocked = isLocked;
+    this.#queue.setLocked(isLocked);
+    this.#showButton();
+    if (!isLocked) return;
+    // The keys that follow are the password.
+    if (!browser.hidden) this.#showList(false);
+    entries.replaceChildren();
+  }
+
+  #showButton() {
+    const { upload, download, folders } = this.#allowed;
+    button.hidden = this.#isLocked || (!upload && !download);
+    element("folders", HTMLButtonElement).hidden = button.hidden || !upload || !folders || Boolean(download);
   }
 
   /** @type {import("./frames.js").Send} */
@@ -129,7 +146,8 @@ export class FilePanel {
 
   /** @param {import("./selection.js").Selection} selection @param {string | null} folder */
   #upload(selection, folder) {
-    if (selection.names.length) this.#run(new UploadJob(selection, folder));
+    if (this.#isLocked) notify(tr("Unlock the desktop first."));
+    else if (selection.names.length) this.#run(new UploadJob(selection, folder));
     else notify(tr("There are no files to upload."));
   }
 

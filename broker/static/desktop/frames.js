@@ -8,6 +8,7 @@ export const PCM = 4;
 export const FILE_ORDER = 5;
 export const FILE_DATA = 6;
 export const APPLICATIONS = 7;
+export const LOCK = 8;
 
 const HEAD_BYTES = 5;
 // Holds the longest list of files.

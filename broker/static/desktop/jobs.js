@@ -27,6 +27,7 @@ const MAX_NAMED_FAILURES = 5;
 export class TransferQueue {
   /** @type {Link} */
   #link = "connecting";
+  #isLocked = false;
   #onChange = () => {};
   /** @type {Promise<unknown>} */
   #last = Promise.resolve();
@@ -39,6 +40,12 @@ export class TransferQueue {
   attach(link) {
     this.transfers?.close();
     this.#link = link;
+    this.#onChange();
+  }
+
+  /** Behind a lock, no further job begins. @param {boolean} isLocked */
+  setLocked(isLocked) {
+    this.#isLocked = isLocked;
     this.#onChange();
   }
 
@@ -64,13 +71,13 @@ export class TransferQueue {
     return abortable(result, view.signal);
   }
 
-  /** connection.js limits this wait. @param {JobView} view */
+  /** connection.js limits the wait for a connection. @param {JobView} view */
   async #waitForConnection(view) {
     for (;;) {
       view.signal.throwIfAborted();
       if (this.#link === "ended") throw new ConnectionLost();
-      if (this.#link !== "connecting") return this.#link;
-      view.showWaiting(tr("Waiting for the connection…"));
+      if (this.#link !== "connecting" && !this.#isLocked) return this.#link;
+      view.showWaiting(this.#isLocked ? tr("Unlock the desktop first.") : tr("Waiting for the connection…"));
       const changed = new Promise((resolve) => {
         this.#onChange = () => resolve(null);
       });

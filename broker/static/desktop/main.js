@@ -7,10 +7,11 @@ import { localesOf } from "./catalog.js";
 import { Clipboard } from "./clipboard.js";
 import { Connection } from "./connection.js";
 import { FilePanel } from "./files.js";
-import { APPLICATIONS, CONTROL, ECHO, FILE_DATA, FILE_ORDER, fromJson, OPUS, PCM, toJson, VNC } from "./frames.js";
+import { APPLICATIONS, CONTROL, ECHO, FILE_DATA, FILE_ORDER, fromJson, LOCK, OPUS, PCM, toJson, VNC } from "./frames.js";
 import { Keyboard } from "./keyboard.js";
 import { clock, element, notify, offerLayouts, setting, store, stored } from "./page.js";
 import { Picture } from "./picture.js";
+import { removeDownloads } from "./saving.js";
 import { Sound } from "./sound.js";
 import { focusToolbar, setUpToolbar } from "./toolbar.js";
 import { Transfers } from "./transfers.js";
@@ -41,6 +42,11 @@ offerLayouts();
 const layout = setting("layout", changeLayout);
 const quality = setting("quality", () => picture.applySettings());
 const pixels = setting("pixels", () => picture.applySettings());
+/** @type {import("../messages.js").Capabilities} */
+let offered = { sound: false, upload: false, download: false };
+let isLocked = false;
+/** What the dialog "Clipboard" had before the lock. */
+let hiddenText = "";
 let isMuted = stored("sound") === "off";
 /** Ctrl+W may follow. */
 let isControlDown = false;
@@ -59,6 +65,11 @@ const connection = new Connection(new URLSearchParams(location.search), {
   },
   onState: showState,
   onWarning: showWarning,
+  onLogout() {
+    exchanged.value = hiddenText = "";
+    setProviderLogin("PUT");
+    removeDownloads();
+  },
   onHeartbeat: () => picture.sendSignOfLife(),
   onPrompt(prompt, socket) {
     prompts ??= new Prompts(socket);
@@ -73,6 +84,7 @@ const connection = new Connection(new URLSearchParams(location.search), {
       accept(offer);
       files.attach(new Transfers(connection.send, () => performance.now(), offer), offer);
     }
+    if (channel === LOCK) followLock(Boolean(fromJson(content)));
     if (channel === OPUS || channel === PCM) sound.receive(channel, content);
     if (channel === FILE_ORDER || channel === FILE_DATA) files.receive(channel, content);
     if (channel === APPLICATIONS) {
@@ -88,7 +100,7 @@ const picture = new Picture({
   view: element("view", HTMLElement),
   settings: () => ({ quality: quality.value, pixels: pixels.value }),
   send(channel, content) {
-    if (channel !== VNC || clipboard.admits(content)) connection.send(channel, content);
+    if (channel !== VNC || clipboard.admits(content, isLocked)) connection.send(channel, content);
   },
   onReady() {
     keyboard.attach();
@@ -98,7 +110,7 @@ const picture = new Picture({
     menu?.focus();
   },
   onFailure: () => connection.end(tr("The picture of the desktop can't be read."), "retry"),
-  onCopy: (text) => clipboard.copied(text),
+  onCopy: (text) => isLocked || clipboard.copied(text),
 });
 /** @param {import("./frames.js").Bytes} message */
 const sendVnc = (message) => picture.isReady && connection.send(VNC, message);
@@ -184,13 +196,30 @@ function followMute() {
  * @param {import("../messages.js").Capabilities} offer
  */
 function accept(offer) {
-  allowsPaste = offer.paste ?? profileAllowsPaste;
+  offered = offer;
+  allowsPaste = !isLocked && (offer.paste ?? profileAllowsPaste);
   exchanged.readOnly = !allowsPaste;
-  document.getElementById("exchange")?.toggleAttribute("hidden", !allowsPaste && offer.copy === false);
+  document.getElementById("exchange")?.toggleAttribute("hidden", isLocked || (!allowsPaste && offer.copy === false));
   document.getElementById("paste-hint")?.toggleAttribute("hidden", !allowsPaste);
   document.getElementById("copy-hint")?.toggleAttribute("hidden", offer.copy === false);
   button("mute").hidden = !(offer.sound && "AudioContext" in globalThis);
   followMute();
+}
+
+/** The server refuses files and the clipboard behind a lock. This hides what the page has of them. @param {boolean} isLockedNow */
+function followLock(isLockedNow) {
+  if (isLockedNow === isLocked) return;
+  isLocked = isLockedNow;
+  [hiddenText, exchanged.value] = isLocked ? [exchanged.value, ""] : ["", hiddenText];
+  element("dialog", HTMLDialogElement).close();
+  files.setLocked(isLocked);
+  accept(offered);
+  setProviderLogin(isLocked ? "PUT" : "DELETE");
+}
+
+/** See broker/src/web/user/provider_login.rs. @param {"PUT" | "DELETE"} method */
+function setProviderLogin(method) {
+  if ("signOn" in document.body.dataset) fetch("provider-login", { method, keepalive: true }).catch(() => {});
 }
 
 /** Returns the broker's answer, or null if there is none. @param {string} action @param {import("./connection.js").Place} place */
@@ -203,6 +232,7 @@ function order(action, place) {
 async function endSession(place) {
   showText(tr("Ending your session…"), null);
   const answer = await order("end", place);
+  if (answer?.status === 403) return location.assign("./");
   // The session may have ended by itself.
   if (answer?.ok || answer?.status === 404) return connection.reopen();
   connection.end(tr("The session could not be ended. Try again, or ask your administrator."), "retry");

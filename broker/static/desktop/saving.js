@@ -46,14 +46,18 @@ function checkMemory(nBytes) {
 
 /** Removes what pages that were closed early have left in the storage, now and when the last of it has been copied. */
 export function removeLeftovers() {
-  for (const delay of [0, COPY_TIMEOUT]) setTimeout(() => removeOld().catch(() => {}), delay);
+  for (const delay of [0, COPY_TIMEOUT]) setTimeout(() => removeOlder(COPY_TIMEOUT).catch(() => {}), delay);
 }
 
-/** The browser protects files that are being written. */
-async function removeOld() {
+export function removeDownloads() {
+  removeOlder(0).catch(() => {});
+}
+
+/** The browser protects files that are being written. @param {number} age */
+async function removeOlder(age) {
   const storage = await navigator.storage.getDirectory();
   for await (const [name, handle] of storage.entries()) {
-    const isOld = handle instanceof FileSystemFileHandle && Date.now() - (await handle.getFile()).lastModified > COPY_TIMEOUT;
+    const isOld = handle instanceof FileSystemFileHandle && Date.now() - (await handle.getFile()).lastModified > age;
     if (isOld && name.startsWith("download-")) await storage.removeEntry(name).catch(() => {});
   }
 }

@@ -17,7 +17,7 @@ export const samples = [
   {"is":"prompt","kind":"password","text":"Text","server":"s1"},
   {"is":"prompt","kind":"new-password","text":"Text","server":null},
   {"is":"end","text":"Text","may_pass":false,"next":"retry","needs_login":false,"stuck":{"server":"s1","session":"ann-50-1_stDMATE_dp24"},"others":[{"name":"Writer","session":"ann-50-1_stDMATE_dp24","profile":"writer"},{"name":"Writer","session":"ann-50-1_stDMATE_dp24","profile":null}]},
-  {"is":"end","text":"Text","may_pass":false,"next":"login","needs_login":true,"stuck":null},
+  {"is":"end","text":"Text","may_pass":false,"next":"login","needs_login":true,"has_logged_out":true,"stuck":null},
   {"is":"end","text":"Text","may_pass":false,"next":"open","needs_login":false,"stuck":null},
   {"is":"end","text":"Text","may_pass":false,"next":"start","needs_login":false,"stuck":null},
 ];

@@ -105,6 +105,9 @@ fn time_in_browser(site: &LabSite, user: &User<'_>, step: &Step) -> Duration {
     ));
     let took = begun.elapsed();
     finish(site, step.end);
+    if user.does("wait(failure, 'the end')").contains("logged out") {
+        user.does(&format!("log_in('{FRONT_DOOR}', 'alice')"));
+    }
     took
 }
 

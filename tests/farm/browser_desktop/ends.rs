@@ -52,6 +52,7 @@ fn page_that_reconnects_takes_nothing_and_each_end_has_its_button() {
     user.does("type_in('alice\\tpw-alice'), desktop()");
 
     in_session(&site, "touch ~/broken; pkill xterm");
-    user.does("see('Your session has ended.'), click('Start a new desktop')");
+    user.does("see('you are logged out.'), click('Log in'), see('Password'), wait(lambda: js('return document.readyState') == 'complete', 'the form')");
+    user.does("type_in('alice\\tpw-alice')");
     user.does("see('Your desktop has ended right after its start.'), see('Try again')");
 }

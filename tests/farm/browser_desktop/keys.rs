@@ -159,8 +159,12 @@ fn page_works_without_a_mouse_and_a_quick_logout_is_no_failure() {
         "rm ~/typed; mkdir ~/0; touch ~/0/a; echo text >~/0/b; pkill xterm",
     );
     user.does("see('All sessions')");
-    assert_eq!(user.does("failure()"), "Your session has ended.");
-    user.does("see_focus('Start a new desktop'), tab_to('All sessions'), press('shift+Tab', 'Return'), desktop()");
+    assert_eq!(
+        user.does("failure()"),
+        "Your session has ended, and you are logged out."
+    );
+    user.does("see_focus('Log in'), tab_to('All sessions'), press('shift+Tab', 'Return'), see('Password')");
+    user.does("wait(lambda: js('return document.readyState') == 'complete', 'the form'), type_in('alice\\tpw-alice'), desktop()");
     wait_until_typed(&site, "");
 
     let to_toolbar = "press('ctrl+alt+shift'), see_focus('Toolbar')";

@@ -2,7 +2,8 @@
 
 Arguments: the broker, the user, the query of the desktop or "logout", and optionally a socket for input.
 Prints each text message of the broker, "picture"
-with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login. The
+with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login, and
+log in again if that has ended before the desktop is shown. The
 field "answer" of the query answers the prompts of sshd. A last field "paste" is pasted into the desktop.
 With the field "tab", it uses frames, and prints the answers about files. It also prints each copied text, and with the
 field "colours", each new colour of the point (50, 50)."""
@@ -15,6 +16,7 @@ import socket
 import struct
 import sys
 import threading
+from pathlib import Path
 
 SILENCE_TIMEOUT = 60
 VNC_CHANNEL, FILE_CHANNEL = 0, 5
@@ -40,8 +42,13 @@ def log_in():
         return file.read()
 
 
+class LoginEndedError(Exception):
+    pass
+
+
 class Tab:
     def __init__(self, cookie):
+        self.was_shown = False
         self.socket = socket.create_connection((broker, 8080), timeout=SILENCE_TIMEOUT)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.sendall(
@@ -98,6 +105,9 @@ class Tab:
 
     def read_news(self, text):
         kind = json.loads(text)["is"]
+        self.was_shown |= kind == "shown"
+        if may_log_in_again and not self.was_shown and json.loads(text).get("needs_login"):
+            raise LoginEndedError
         if kind != "heartbeat":
             print(text, flush=True)
         elif self.is_connected:
@@ -162,7 +172,13 @@ try:
         os.remove(cookie_file)
         post("logout", cookie=cookie)
     else:
-        Tab(log_in()).watch()
+        may_log_in_again = os.path.exists(cookie_file)
+        try:
+            Tab(log_in()).watch()
+        except LoginEndedError:
+            may_log_in_again = False
+            Path(cookie_file).unlink(missing_ok=True)
+            Tab(log_in()).watch()
 except (EOFError, OSError) as error:
     print(f"closed: {error!r}", flush=True)
 else:

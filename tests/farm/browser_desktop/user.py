@@ -287,6 +287,39 @@ def close_tab():
     browser.call(SWITCH, handle=other)
 
 
+def use_tab(name: str) -> None:
+    """Opens the tab at the first use of its name."""
+    if name not in tabs:
+        tabs[name] = browser.call(NEW_TAB, type="tab")["handle"]
+    browser.call(SWITCH, handle=tabs[name])
+
+
+def reconnect() -> None:
+    """Needs devices.watch_sockets."""
+    desktop()
+    js("window.lostSocket = lastSocket; lastSocket.close()")
+    wait(lambda: js("return lastSocket != lostSocket"), "another connection")
+    desktop()
+
+
+def ask_about_files(order: str) -> str:
+    """Sends an order past the page, and returns the message with the answer. Needs devices.watch_sockets."""
+    return js("""const order = new TextEncoder().encode(arguments[0]);
+                 lastSocket.send(Uint8Array.of(5, 0, 0, 0, order.length, ...order));
+                 return new Promise((resolve) => lastSocket.addEventListener('message', ({ data }) => {
+                   const answer = data.byteLength && new TextDecoder().decode(data).match(/\\{"is":[ -~]*/);
+                   if (answer) resolve(answer[0]);
+                 }))""", order)
+
+
+def end_of_socket(query: str) -> str:
+    """Asks for a desktop past the page. Returns the message that shows or refuses it."""
+    return js("""const url = new URL(`socket?${arguments[0]}&width=800&height=600&keyboard=us`, location.href.replace('http', 'ws'));
+                 return new Promise((resolve) => {
+                   new WebSocket(url).onmessage = ({ data }) => /"is":"(end|shown)"/.test(data) && resolve(data);
+                 })""", query)
+
+
 def picture(name):
     with open(os.path.join(os.path.dirname(path), f"{name}.png"), "wb") as file:
         file.write(base64.b64decode(browser.call(PICTURE, full=False)))
@@ -299,6 +332,7 @@ def answer(line):
         return "error " + traceback.format_exc(limit=-1) + repr(text()[-300:])
 
 
+tabs: dict[str, str] = {}
 kind, path = sys.argv[1:]
 screen_size = os.environ.get("SCREEN_SIZE", "1500x1100")
 screen = subprocess.Popen(["Xvfb", "-displayfd", "1", "-screen", "0", f"{screen_size}x24", "-noreset"], stdout=subprocess.PIPE)

@@ -2,7 +2,7 @@
 # Acts in the desktop of a user, or looks at it: inside.sh USER ACTION
 set -eu
 if [ "$(id -u)" = 0 ]; then
-    panel=$(pgrep -n -u "$1" -x 'mate-panel|xfce4-panel|workbench')
+    panel=$(pgrep -n -u "$1" -x "${PANEL:-mate-panel|xfce4-panel|workbench}")
     mapfile -d '' environment <"/proc/$panel/environ"
     exec setpriv --reuid "$1" --regid "$1" --init-groups env -i "${environment[@]}" timeout 200 bash "$0" "$@"
 fi
@@ -46,6 +46,7 @@ grab) setsid --fork python3 /lab/grab.py 2>&1 | head -n 1 ;;
 animation)
     (exec -a test-screensaver bash -c "python3 /lab/grab.py .x2go/C-$X2GO_SESSION/state; :" &) 2>&1 | head -n 1
     ;;
+logout) setsid --fork mate-session-save --force-logout &>/dev/null ;;
 saver) $saver --query ;;
 screen)
     if visible --class 'screensaver-dialog' >&2; then

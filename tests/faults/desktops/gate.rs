@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use broker::auth::tabs::OpeningTab;
 use broker::farm::routes::Routes;
 use broker::farm::view::FarmView;
 use broker::net::ClientAddress;
@@ -80,6 +81,15 @@ impl DesktopGate for &Scene<'_> {
 
     async fn logged_out(&self, _: &DesktopRequest) {
         self.logout.cancelled().await;
+    }
+
+    fn begin_tab(&self, _: &DesktopRequest) -> Option<OpeningTab> {
+        None
+    }
+
+    fn log_out_if_unused(&self, _: &DesktopRequest, _: &Desktop) -> bool {
+        // As if the browser had another session open.
+        false
     }
 
     async fn connect(&self, routes: &Routes) -> io::Result<DuplexStream> {

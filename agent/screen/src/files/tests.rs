@@ -14,7 +14,9 @@ use tempfile::TempDir;
 
 use super::folders::{Listing, RawPath, desktop_in};
 use super::upload::create_named;
-use super::{Channel, Destination, FileCommand, FileReply, FileServer, Fingerprint, Leftover};
+use super::{
+    Channel, Destination, FileCommand, FileReply, FileServer, Fingerprint, Leftover, ScreenLock,
+};
 use crate::samples;
 use proto::Text;
 
@@ -29,7 +31,12 @@ impl Site {
     fn new(mode: &str) -> Self {
         let leftover = Leftover::default();
         Self {
-            server: FileServer::new(Files::parse(mode).unwrap(), &leftover, || Mode::S_IWOTH),
+            server: FileServer::new(
+                Files::parse(mode).unwrap(),
+                &leftover,
+                ScreenLock::default(),
+                || Mode::S_IWOTH,
+            ),
             folder: tempfile::tempdir().unwrap(),
             _leftover: leftover,
         }
@@ -432,4 +439,38 @@ fn samples_for_the_page() {
         failed("Text."),
     ];
     samples::expect("FileReply", replies);
+}
+
+#[test]
+fn lock_lets_only_the_transfers_under_way_finish() {
+    let mut site = Site::new("both");
+    fs::write(site.path("secret"), "abc").unwrap();
+    let folder = site.folder.path().to_owned();
+    let create = |name| json!({"do": "create", "folder": folder, "name": name, "replaces": false});
+    let open = json!({"do": "open", "path": site.path("secret")});
+    let list = json!({"do": "list", "folder": folder, "filter": ""});
+    let (finish, close) = (json!({"do": "finish", "size": 0}), json!({"do": "close"}));
+    for (is_locked, command, is_served) in [
+        (false, &open, true),
+        (true, &list, false),
+        (true, &json!({"do": "read", "length": 3}), true),
+        (true, &close, true),
+        (true, &open, false),
+        (true, &json!({"do": "archive", "path": folder}), false),
+        (true, &json!({"do": "mkdir", "folder": folder}), false),
+        (true, &create("early"), false),
+        (false, &create("first"), true),
+        (true, &finish, true),
+        (true, &create("second"), true),
+        (true, &finish, true),
+        (true, &close, true),
+        (true, &create("late"), false),
+        (false, &list, true),
+    ] {
+        site.server.lock.set(is_locked);
+        let reply = site.command(command);
+        let is_refused = matches!(reply, FileReply::Failed { .. });
+        assert_eq!(!is_refused, is_served, "{command}: {reply:?}");
+    }
+    assert_eq!(fs::read_dir(folder).unwrap().count(), 3);
 }

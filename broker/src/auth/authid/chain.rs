@@ -25,6 +25,13 @@ pub struct Chain {
     random: [u8; 5],
 }
 
+impl Chain {
+    pub fn id(self) -> u64 {
+        let [id @ .., _, _, _, _] = joined(self, 0);
+        u64::from_be_bytes(id)
+    }
+}
+
 /// Returns the owner of a chain: the user, or the client address if there is none.
 pub fn owner(user: Option<&BrokerUser>, client: IpAddr) -> Owner {
     match user {
@@ -39,6 +46,13 @@ pub fn begin(owner: Owner, random: Nonce) -> Nonce {
     let (mut chain, _) = split(&random);
     chain.owner = owner;
     joined(chain, 0)
+}
+
+/// Moves a nonce into an `earlier` chain, unless that has another owner.
+pub fn continued(nonce: Nonce, earlier: Option<Chain>) -> Nonce {
+    let (own, number) = split(&nonce);
+    let earlier = earlier.filter(|earlier| earlier.owner == own.owner);
+    joined(earlier.unwrap_or(own), number)
 }
 
 /// Splits a nonce into its chain and its number.

@@ -149,6 +149,9 @@ async fn read_used_authids(channel: &Channel, shared: &SharedState) -> Result<()
                 shared.ended.list.learn(scope, ended.until);
             }
         }
+        for tab in &message.tabs {
+            shared.tabs.learn(*tab);
+        }
         let mut used_authids = shared.used_authids();
         for used in authids_in(message) {
             used_authids.learn(used, now);

@@ -46,7 +46,14 @@ pub(super) fn message_of(part: &[Used]) -> SpentAuthIds {
     };
     SpentAuthIds {
         spent: part.iter().map(spent).collect(),
-        ended: Vec::new(),
+        ..SpentAuthIds::default()
+    }
+}
+
+pub(super) fn message_of_tabs(tabs: &[v1::BrowserTab]) -> SpentAuthIds {
+    SpentAuthIds {
+        tabs: tabs.to_vec(),
+        ..SpentAuthIds::default()
     }
 }
 
@@ -63,8 +70,8 @@ pub(super) fn message_of_ended(times: &EndTimes) -> SpentAuthIds {
         }
     });
     SpentAuthIds {
-        spent: Vec::new(),
         ended: ended.collect(),
+        ..SpentAuthIds::default()
     }
 }
 

@@ -17,6 +17,7 @@ use crate::auth::Authenticator;
 use crate::auth::WhyDenied;
 use crate::auth::failures::{Failures, LoginNews};
 use crate::auth::guard::FailureCounts as _;
+use crate::auth::tabs::TabLogin;
 use crate::auth::testing::Farm;
 use crate::auth::tests::{Client, open};
 use crate::auth::used_authids::Used;
@@ -97,6 +98,35 @@ async fn follower_receives_old_authids_at_once_and_new_ones_after_a_second() {
     assert_eq!(received, [used(2)]);
     let after = began.elapsed();
     assert!(after >= Duration::from_secs(1), "{after:?}");
+}
+
+#[tokio::test]
+async fn follower_learns_of_earlier_and_later_screen_locks() {
+    let farm = Farm::new("office");
+    let (leader, other) = (Leader::start(&farm), farm.replica("broker2"));
+    let tabs = &leader.authenticator.shared().tabs;
+    let login = TabLogin {
+        browser: 1,
+        first: 0,
+    };
+    let session = proto::SessionId::parse("ann-50-1_stDMATE_dp24").unwrap();
+    let tab = tabs.begin(login).show(&session, true).unwrap();
+    let channel = leader.channel(&farm, Role::Broker, "broker3");
+    let node = proto::NodeId::parse("broker1").unwrap();
+    let mut following = JoinSet::new();
+    let shared = Arc::clone(other.shared());
+    following.spawn(follow::follow(node, channel, shared, leader.stop.clone()));
+    for is_locked in [true, false, true] {
+        let is_known = async {
+            while other.shared().tabs.is_restricted(login) != is_locked {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), is_known)
+            .await
+            .unwrap();
+        tab.set_locked(!is_locked);
+    }
 }
 
 #[tokio::test]
@@ -266,8 +296,8 @@ fn malformed_and_implausible_authids_are_ignored() {
         forget: 2,
     };
     let message = SpentAuthIds {
-        ended: Vec::new(),
         spent: [0, 11, 12, 13].map(of_length).to_vec(),
+        ..SpentAuthIds::default()
     };
     assert_eq!(authids_in(message).count(), 1);
     let mut used_authids = crate::auth::used_authids::UsedAuthIds::default();

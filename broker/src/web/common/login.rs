@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::language::Language;
 use super::modules::{join_modules, module};
-use super::socket::{BrowserSocket, ServerMessage};
+use super::socket::{BrowserSocket, OtherSession, ServerMessage};
 use crate::auth::{Credentials, Person, WhyDenied};
 use crate::config::{Branding, LoginMethods};
 use crate::frontend::form::field;
@@ -31,6 +31,10 @@ pub(in crate::web) struct LoginPage<'a> {
     pub(in crate::web) site: &'a Branding,
     pub(in crate::web) language: &'a Language,
     pub(in crate::web) methods: LoginMethods,
+    /// The user whose login in this browser is still valid.
+    pub(in crate::web) logged_in_as: Option<&'a str>,
+    /// What that login can still open.
+    pub(in crate::web) sessions: Vec<OtherSession>,
     /// What the page is for.
     pub(in crate::web) purpose: Text,
     /// Why a login failed.

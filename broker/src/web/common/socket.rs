@@ -80,6 +80,9 @@ pub(in crate::web) enum ServerMessage<'a> {
         next: NextAction,
         /// For pages of version 0.2.0, which do not know `next`.
         needs_login: bool,
+        /// The session has ended, and the login with it.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        has_logged_out: bool,
         /// A session that the page offers to end.
         stuck: Option<StuckSession<'a>>,
         /// Sessions that the page offers to open.
@@ -315,6 +318,7 @@ mod tests {
             may_pass: false,
             next,
             needs_login: next == NextAction::Login,
+            has_logged_out: next == NextAction::Login,
             stuck: (next == NextAction::Retry).then_some(StuckSession { server, session }),
             others: if next == NextAction::Retry {
                 &others

@@ -28,6 +28,10 @@ pub(super) enum EndReason {
     Suspended(Text),
     /// The session has ended, for this reason.
     Finished(Text),
+    /// The user has logged out inside the desktop.
+    Quit,
+    /// It was the browser's last session, so the login at the page has ended, too.
+    QuitAndLoggedOut,
     /// With the sessions in which the program may run. There is at least one.
     HandedOver(Vec<OtherSession>),
 }
@@ -174,6 +178,8 @@ impl EndReason {
                 ),
             ),
             Self::Suspended(reason) | Self::Finished(reason) => reason.clone(),
+            Self::Quit => text!("Your session has ended."),
+            Self::QuitAndLoggedOut => text!("Your session has ended, and you are logged out."),
             Self::HandedOver(sessions) => {
                 text!("The application has shown no window here.").then(match &sessions[..] {
                     [only] => text!(
@@ -244,6 +250,12 @@ impl EndReason {
             (Some(SessionOutcome::Ended), _) if desktop.resume.is_none() && was_starting => {
                 Self::on_server(desktop, Symptom::EndedAtOnce, None)
             }
+            // A logout does not break the connection to sshd.
+            (Some(SessionOutcome::Ended), None | Some(ScreenError::Program(_)))
+                if !kind.is_rootless() =>
+            {
+                Self::Quit
+            }
             (Some(SessionOutcome::Ended), _) => {
                 Self::finished(desktop, text!("Your session has ended."))
             }
@@ -289,9 +301,13 @@ impl EndReason {
             _ => None,
         };
         let next = match self {
-            Self::NoDesktop(NoDesktop::LoggedOut) => NextAction::Login,
+            Self::NoDesktop(NoDesktop::LoggedOut | NoDesktop::Locked) | Self::QuitAndLoggedOut => {
+                NextAction::Login
+            }
             Self::TakenOver(_) | Self::Suspended(_) => NextAction::Open,
-            Self::Finished(_) | Self::NoDesktop(NoDesktop::NoSuchSession) => NextAction::Start,
+            Self::Finished(_) | Self::Quit | Self::NoDesktop(NoDesktop::NoSuchSession) => {
+                NextAction::Start
+            }
             Self::Server(failure) if failure.symptom.is_crash() => NextAction::Start,
             _ => NextAction::Retry,
         };
@@ -300,6 +316,7 @@ impl EndReason {
             may_pass: self.may_pass(),
             next,
             needs_login: next == NextAction::Login,
+            has_logged_out: matches!(self, Self::QuitAndLoggedOut),
             stuck: failure.and_then(|failure| failure.stuck()),
             others: match self {
                 Self::HandedOver(sessions) => sessions,
@@ -319,6 +336,8 @@ impl EndReason {
             | Self::TakenOver(_)
             | Self::Suspended(_)
             | Self::Finished(_)
+            | Self::Quit
+            | Self::QuitAndLoggedOut
             | Self::HandedOver(_) => false,
             Self::Server(failure) if failure.cause.is_some() => false,
             Self::Server(failure) => match &failure.symptom {

@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::task::TaskTracker;
 
 use crate::auth::Credentials;
+use crate::auth::tabs::OpeningTab;
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
@@ -78,6 +79,12 @@ pub trait DesktopGate {
 
     /// Returns when the login has ended, for whatever reason.
     fn logged_out(&self, request: &DesktopRequest) -> impl Future<Output = ()>;
+
+    /// Counts the tab among those of its browser. None if the request has no login.
+    fn begin_tab(&self, request: &DesktopRequest) -> Option<OpeningTab>;
+
+    /// Ends the login, unless its browser has a session open. Returns whether it has done so.
+    fn log_out_if_unused(&self, request: &DesktopRequest, desktop: &Desktop) -> bool;
 
     fn connect(&self, routes: &Routes) -> impl Future<Output = io::Result<Self::Stream>>;
 

@@ -353,6 +353,8 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             | Report::Replaced
             | Report::Started
             | Report::NoWindow(_)
+            | Report::Locked
+            | Report::Unlocked
             | Report::NotInstalled => Err(self
                 .failure(ScreenError::program("its answer makes no sense"))
                 .into()),

@@ -1,5 +1,6 @@
 //! A desktop on the screen: carries its stream, and then observes how it has ended.
 
+use std::future::pending;
 use std::time::Duration;
 
 use proto::notice::Notice;
@@ -13,9 +14,10 @@ use super::ending::{
     EndReason, Observation, SessionOutcome, Startup, by_kind, last_notice, text_of,
 };
 use super::ssh::Screen;
+use crate::auth::tabs::{OpeningTab, ShownTab};
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
-use crate::requests::Desktop;
+use crate::requests::{Desktop, NoDesktop};
 use crate::web::common::{BrowserSocket, Disconnected, ServerMessage};
 
 /// The last stage of a desktop.
@@ -29,12 +31,29 @@ impl Shown {
     pub(super) async fn relay(
         mut self,
         browser: &mut BrowserSocket<impl AsyncRead + AsyncWrite + Unpin>,
+        tab: Option<OpeningTab>,
         feed: &FeedHandle,
         desktop: &Desktop,
         logout: &CancellationToken,
     ) -> EndReason {
+        let mut lock = self.screen.watch_lock();
+        let is_locked = *lock.borrow_and_update();
+        let Ok(tab) = tab
+            .map(|tab| tab.show(&self.session, is_locked))
+            .transpose()
+        else {
+            self.screen.suspend().await;
+            return NoDesktop::Locked.into();
+        };
+        let following = async {
+            while let (Some(tab), Ok(())) = (&tab, lock.changed().await) {
+                tab.set_locked(*lock.borrow_and_update());
+            }
+            pending().await
+        };
+        let observing = self.observe(browser, tab.as_ref(), feed, desktop);
         let observed = logout
-            .run_until_cancelled(Box::pin(self.observe(browser, feed, desktop)))
+            .run_until_cancelled(Box::pin(alongside(following, observing)))
             .await;
         let observation = observed.unwrap_or(Observation::LoggedOut);
         if matches!(
@@ -49,18 +68,20 @@ impl Shown {
     async fn observe(
         &mut self,
         browser: &mut BrowserSocket<impl AsyncRead + AsyncWrite + Unpin>,
+        tab: Option<&ShownTab>,
         feed: &FeedHandle,
         desktop: &Desktop,
     ) -> Observation {
         let known = last_notice(&feed.view(), &desktop.node);
         let shown_at = Instant::now();
-        if self.copy_stream(browser, feed, desktop).await.is_err() {
-            // The desktop would wait on its own, but then a logout could not reach it.
-            let _or_not_replaced = timeout(LINGER, self.screen.wait_for_end()).await;
-            return Observation::BrowserGone;
-        }
-        if self.screen.has_reported(&Report::Replaced) {
-            return Observation::Replaced;
+        let mut is_gone = self.copy_stream(browser, feed, desktop).await.is_err();
+        tab.inspect(|tab| tab.close());
+        // The desktop would wait on its own, but then a logout could not reach it.
+        let has_ended = !is_gone || timeout(LINGER, self.screen.wait_for_end()).await.is_ok();
+        match (is_gone, self.screen.has_reported(&Report::Replaced)) {
+            (false, true) => return Observation::Replaced,
+            (true, is_replaced) if is_replaced || !has_ended => return Observation::BrowserGone,
+            _ => {}
         }
         let shown_for = shown_at.elapsed();
         let failure = self.screen.failure();
@@ -74,9 +95,7 @@ impl Shown {
                 text!("Your desktop is closing…"),
                 text!("Your application is closing…"),
             );
-            if browser.show_progress(&text).await.is_err() {
-                return Observation::BrowserGone;
-            }
+            is_gone = is_gone || browser.show_progress(&text).await.is_err();
             let is_final =
                 |view: &FarmView| outcome_in(view).is_some_and(|outcome| outcome.is_final());
             let _or_too_late = timeout(NOTICE_TIMEOUT, feed.wait_until(is_final)).await;
@@ -84,6 +103,10 @@ impl Shown {
             if outcome.is_some() || failure.is_some() {
                 break;
             }
+        }
+        // Users close the tab while their desktop logs out.
+        if is_gone && !matches!(outcome, Some(SessionOutcome::Ended)) {
+            return Observation::BrowserGone;
         }
         Observation::ScreenEnded {
             shown_for,
@@ -152,6 +175,18 @@ impl Shown {
             .filter(|notice| notice.is_warning() && notice.session == self.session)
             .min_by_key(|notice| notice.time)
             .cloned()
+    }
+}
+
+/// Drives `background` until `work` is done.
+pub(super) async fn alongside<T>(
+    background: impl Future<Output = !>,
+    work: impl Future<Output = T>,
+) -> T {
+    tokio::select! {
+        biased;
+        never = background => match never {},
+        done = work => done,
     }
 }
 

@@ -21,6 +21,7 @@ use russh::keys::{Algorithm, PrivateKey, PublicKeyOrCertificate};
 use russh::{ChannelMsg, ChannelReadHalf, ChannelWriteHalf, Sig, cipher, kex};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use zeroize::Zeroizing;
 
@@ -56,6 +57,7 @@ struct Output {
     /// The end of standard error.
     errors: Vec<u8>,
     exit_code: Option<u32>,
+    is_locked: watch::Sender<bool>,
 }
 
 struct KnownHost(PublicKey);
@@ -130,6 +132,7 @@ impl SshLogin {
                 has_ended: false,
                 errors: Vec::new(),
                 exit_code: None,
+                is_locked: watch::Sender::new(false),
             },
             _connection: self.0,
         })
@@ -153,7 +156,11 @@ impl Screen {
                 output.extend(bytes);
                 if let Some((report, rest)) = split_report(&output) {
                     self.output.unread = rest.to_vec();
-                    return Ok(report);
+                    if report != Report::Locked {
+                        return Ok(report);
+                    }
+                    self.output.is_locked.send_replace(true);
+                    output.clear();
                 }
                 if output.len() > MAX_GREETING_BYTES {
                     return Err(ScreenError::program(
@@ -167,6 +174,11 @@ impl Screen {
         };
         let report = timeout(START_TIMEOUT, reading).await;
         report.unwrap_or_else(|_elapsed| Err(ScreenError::program("the start takes too long")))
+    }
+
+    /// Returns whether the desktop is locked. That changes only while the output is read.
+    pub(super) fn watch_lock(&self) -> watch::Receiver<bool> {
+        self.output.is_locked.subscribe()
     }
 
     /// Has the session suspended now, instead of waiting for another login.
@@ -240,6 +252,7 @@ impl Output {
                     self.errors.extend(data);
                     self.errors
                         .drain(..self.errors.len().saturating_sub(MAX_ERROR_BYTES));
+                    self.note_lock();
                 }
                 Some(ChannelMsg::ExitStatus { exit_status }) => self.exit_code = Some(exit_status),
                 Some(ChannelMsg::Close) | None => self.has_ended = true,
@@ -247,6 +260,16 @@ impl Output {
             }
         }
         None
+    }
+
+    fn note_lock(&self) {
+        let errors = String::from_utf8_lossy(&self.errors);
+        let mut reports = errors.lines().filter_map(Report::parse);
+        let last = reports.rfind(|report| matches!(report, Report::Locked | Report::Unlocked));
+        if let Some(is_locked) = last.map(|report| report == Report::Locked) {
+            self.is_locked
+                .send_if_modified(|known| std::mem::replace(known, is_locked) != is_locked);
+        }
     }
 
     /// Keeps the output for later, as long as there is room. Never returns.

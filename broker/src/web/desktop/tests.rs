@@ -298,4 +298,24 @@ fn observation_gives_the_reason_and_the_button() {
             "{case}: {message}"
         );
     }
+    for (desktop, observation, is_logout) in [
+        (start(), reported(&[Report::Started]), true),
+        (resume(), after(1, None, Some(Ended)), true),
+        (start(), after(9, None, Some(Ended)), false),
+        (start(), after(60, lost(), Some(Ended)), false),
+        (
+            start(),
+            after(60, Some(ScreenError::Crashed), Some(Ended)),
+            false,
+        ),
+        (
+            start(),
+            after(60, None, notice(Kind::Ended, Cause::Operator)),
+            false,
+        ),
+        (application("both"), reported(&[Report::Started]), false),
+    ] {
+        let reason = EndReason::from_observation(&desktop, observation);
+        assert_eq!(matches!(reason, EndReason::Quit), is_logout, "{reason:?}");
+    }
 }

@@ -49,8 +49,8 @@ pub(super) async fn require_permission(
     next.run(request).await
 }
 
-pub(super) async fn form(State(page): PageState) -> Response {
-    page.login_page(Text::default())
+pub(super) async fn form(State(page): PageState, headers: HeaderMap) -> Response {
+    page.login_page(Text::default(), &headers).await
 }
 
 pub(super) async fn log_in(
@@ -68,7 +68,8 @@ pub(super) async fn log_in(
             } else {
                 REFUSED.into()
             };
-            return (StatusCode::FORBIDDEN, page.login_page(problem)).into_response();
+            let form = page.login_page(problem, &headers).await;
+            return (StatusCode::FORBIDDEN, form).into_response();
         }
     };
     info!(user = %login.user, %client, ?role, "operator logged in");
@@ -162,7 +163,16 @@ impl Page {
         Ok((login, role))
     }
 
-    fn login_page(&self, problem: Text) -> Response {
+    /// Returns the user of a cookie whose login has not ended, even if it is refused at the moment.
+    async fn logged_in_as(&self, headers: &HeaderMap) -> Option<BrokerUser> {
+        let operator = self.sessions.find(self.token(headers)?)?;
+        let gate = &self.sources.gate;
+        let holds = gate.check_login(&operator.user, operator.client, operator.since);
+        (holds.await != Err(WhyDenied::Ended)).then_some(operator.user)
+    }
+
+    async fn login_page(&self, problem: Text, headers: &HeaderMap) -> Response {
+        let user = self.logged_in_as(headers).await;
         render(&LoginPage {
             site: &Branding {
                 title: Some("X2Go farm".to_owned()),
@@ -170,6 +180,8 @@ impl Page {
             },
             language: &Language::default(),
             methods: LoginMethods::Password,
+            logged_in_as: user.as_ref().map(BrokerUser::as_str),
+            sessions: Vec::new(),
             purpose: format!("For operators, on {}.", self.sources.farm.replica).into(),
             problem,
             user: String::new(),

@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, StatusCode, Uri};
 use proto::notice::Cause;
 use proto::{NodeId, SessionState, Text, Username, text};
 use runtime::LogLimit;
@@ -16,13 +16,14 @@ use tracing::{info, warn};
 use super::own_sessions::User;
 use super::own_sessions::{OwnSession, own_sessions};
 use super::state::{PageState, UserPage};
+use super::visitor::Visitor;
 use crate::farm::agents::AskError;
 use crate::farm::view::FarmView;
 use crate::frontend::form::field;
 use crate::net::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
+use crate::requests::NoDesktop;
 use crate::telemetry::audit::Field;
-use crate::web::common::Language;
 
 /// What a user wants, as in the form.
 #[derive(Debug)]
@@ -40,6 +41,8 @@ enum CommandError {
     NoSuchSession,
     #[error("{0} is down")]
     Down(NodeId),
+    #[error("a desktop in the user's browser is locked")]
+    Locked,
     #[error("there is no such action")]
     UnknownAction,
     #[error(transparent)]
@@ -49,15 +52,17 @@ enum CommandError {
 /// Handles the form of a session.
 pub(super) async fn command(
     State(page): PageState,
-    Extension(language): Extension<Language>,
+    visitor: Visitor,
     Extension(client): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     headers: HeaderMap,
     form: Bytes,
 ) -> Response {
     let _processing = permit.map(|Extension(permit)| permit.process());
-    let Some(user) = page.user(&headers, client).await else {
-        return Redirect::to("./").into_response();
+    let Ok(user) = page.user(&headers, client).await else {
+        let problem = text!("Your session was not changed. Log in, and try again.");
+        let form = page.login_form(&visitor, problem, "", &Uri::default());
+        return (StatusCode::FORBIDDEN, form).into_response();
     };
     let command = SessionCommand {
         action: field(&form, "action"),
@@ -68,9 +73,13 @@ pub(super) async fn command(
     page.report(&command, &user.account, client, &result);
     match result {
         Ok(()) => Redirect::to("./").into_response(),
+        Err(error) if user.restricted.is_some() => {
+            let form = page.locked_form(&visitor, &user, &Uri::default());
+            (error.answer().0, form).into_response()
+        }
         Err(error) => {
             let (status, problem) = error.answer();
-            (status, page.list(&language, &user, problem)).into_response()
+            (status, page.list(&visitor.language, &user, problem)).into_response()
         }
     }
 }
@@ -86,6 +95,11 @@ impl UserPage {
                 own.node.as_str() == command.server && own.session.id.as_str() == command.session
             })
             .ok_or(CommandError::NoSuchSession)?;
+        // Leaving a tab suspends its session.
+        let is_leaving = command.action == "suspend" && user.may_show(&self.gate, &session.id);
+        if user.restricted.is_some() && !is_leaving {
+            return Err(CommandError::Locked);
+        }
         let agent = view
             .link(&node)
             .ok_or_else(|| CommandError::Down(node.clone()))?;
@@ -158,7 +172,9 @@ impl UserPage {
                     warn!(user = %account, %client, %session, %node, %action, error = why, "a user's order was refused");
                 }
                 let answer = match error {
-                    CommandError::NoSuchSession | CommandError::UnknownAction => "denied",
+                    CommandError::NoSuchSession
+                    | CommandError::Locked
+                    | CommandError::UnknownAction => "denied",
                     CommandError::Down(_) | CommandError::Agent(_) => "failed",
                 };
                 record.with(Field::Answer, answer).with(Field::Why, why)
@@ -176,6 +192,7 @@ impl CommandError {
                 StatusCode::NOT_FOUND,
                 text!("You have no such session. Perhaps it has ended."),
             ),
+            Self::Locked => (StatusCode::FORBIDDEN, NoDesktop::Locked.text()),
             Self::UnknownAction => (StatusCode::BAD_REQUEST, text!("That is not possible.")),
             Self::Down(_) => (
                 StatusCode::BAD_GATEWAY,

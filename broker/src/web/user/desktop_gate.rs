@@ -3,12 +3,15 @@
 use std::io;
 
 use proto::screen::ByKeyType;
-use proto::{NodeId, PublicKey};
+use proto::{NodeId, PublicKey, SessionState};
 use tokio::net::TcpStream;
 
+use super::locked::narrow;
+use super::login::restricted_login;
 use super::offers::Offers;
 use super::own_sessions::User;
 use crate::auth::WhyDenied;
+use crate::auth::tabs::OpeningTab;
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::net::ClientAddress;
@@ -26,10 +29,23 @@ impl DesktopGate for PageGate {
         keys: ByKeyType<PublicKey>,
     ) -> Result<Desktop, NoDesktop> {
         let credentials = request.credentials.clone().ok_or(NoDesktop::LoggedOut)?;
+        let mut wanted = request.wanted.clone();
+        if let Some(login) = restricted_login(self, &credentials) {
+            let user = User::logged_in(self, Some(credentials.clone()), request.client);
+            let user = Box::pin(user).await?;
+            let reconnects = request.tab.is_some_and(|tab| tab.reconnects);
+            let narrowed = narrow(
+                self,
+                (&user, login),
+                (&request.profile, &wanted),
+                reconnects,
+            );
+            wanted = narrowed.ok_or(NoDesktop::Locked)?;
+        }
         self.select_desktop(
             credentials,
             request.client,
-            (&request.profile, &request.wanted),
+            (&request.profile, &wanted),
             keys,
         )
         .await
@@ -41,7 +57,7 @@ impl DesktopGate for PageGate {
         request: &DesktopRequest,
         view: &FarmView,
     ) -> Vec<OtherSession> {
-        let Some(user) = User::logged_in(self, request.credentials.clone(), request.client).await
+        let Ok(user) = User::logged_in(self, request.credentials.clone(), request.client).await
         else {
             return Vec::new();
         };
@@ -52,6 +68,26 @@ impl DesktopGate for PageGate {
         if let Some(credentials) = &request.credentials {
             self.withdrawn(&credentials.authid, request.client).await;
         }
+    }
+
+    fn begin_tab(&self, request: &DesktopRequest) -> Option<OpeningTab> {
+        let login = self.cookie_login(request.credentials.as_ref()?)?;
+        Some(self.tabs().begin(login.for_tabs()))
+    }
+
+    fn log_out_if_unused(&self, request: &DesktopRequest, desktop: &Desktop) -> bool {
+        let view = self.view();
+        let servers = view.nodes();
+        let sessions = servers.flat_map(|server| server.occupancy.get(&desktop.account).sessions);
+        let running = sessions.filter(|session| session.state == SessionState::Running);
+        let running = Vec::from_iter(running.map(|session| session.id.clone()));
+        let unused = request.credentials.as_ref().filter(|credentials| {
+            self.cookie_login(credentials)
+                .is_some_and(|login| !self.tabs().has_open_tab(login.for_tabs(), &running))
+        });
+        unused
+            .inspect(|credentials| self.log_out(credentials, request.client))
+            .is_some()
     }
 
     async fn connect(&self, routes: &Routes) -> io::Result<TcpStream> {

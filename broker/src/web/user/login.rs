@@ -1,11 +1,14 @@
 //! Login and logout of users. The cookie contains the AUTHID of the login.
 
+use std::sync::Arc;
+
 use axum::Extension;
-use axum::extract::{Request, State};
+use axum::extract::{FromRequestParts, Request, State};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderMap, StatusCode, Uri, header};
 use proto::{Secret, Text, text};
 use tracing::info;
@@ -13,17 +16,19 @@ use tracing::info;
 use super::own_sessions::User;
 use super::provider_login::ProviderLogin;
 use super::state::{PageState, UserPage, desktop_query};
-use crate::auth::{Credentials, Terms, WhyDenied};
+use super::visitor::Visitor;
+use crate::auth::tabs::TabLogin;
+use crate::auth::{CookieLogin, Credentials, Terms, WhyDenied};
 use crate::net::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::requests::{PageGate, PageLogin};
 use crate::web::common::{
-    Language, cookie_value, credentials_of, expired, is_encrypted, login_socket, unchecked,
+    cookie_value, credentials_of, expired, is_encrypted, login_socket, unchecked,
 };
 
 pub(super) async fn log_in(
     State(page): PageState,
-    Extension(language): Extension<Language>,
+    visitor: Visitor,
     Extension(client): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     (uri, headers): (Uri, HeaderMap),
@@ -33,17 +38,18 @@ pub(super) async fn log_in(
     let credentials = credentials_of(&form);
     // As typed, since hook scripts get it again with each request.
     let name = credentials.user.clone();
-    let passed = page.gate.pass(credentials, client, Terms::USUAL).await;
+    let terms = visitor.terms_of_new_login();
+    let passed = page.gate.pass(credentials, client, terms).await;
     let PageLogin { user, granted, .. } = match passed {
         Ok(login) => login,
         Err(why) => {
             let form = match why {
                 WhyDenied::Expired if page.gate.can_change_passwords() => {
-                    page.password_form(&language, &name, Text::default())
+                    page.password_form(&visitor, &name, Text::default())
                 }
-                WhyDenied::Expired => page.login_form(&language, expired(), &name, &uri),
-                WhyDenied::Unavailable => page.login_form(&language, unchecked(), &name, &uri),
-                _ => page.login_form(&language, refused(), &name, &uri),
+                WhyDenied::Expired => page.login_form(&visitor, expired(), &name, &uri),
+                WhyDenied::Unavailable => page.login_form(&visitor, unchecked(), &name, &uri),
+                _ => page.login_form(&visitor, refused(), &name, &uri),
             };
             return (StatusCode::FORBIDDEN, form).into_response();
         }
@@ -51,7 +57,7 @@ pub(super) async fn log_in(
     let Some(authid) = granted.authid else {
         return (
             StatusCode::SERVICE_UNAVAILABLE,
-            page.login_form(&language, unchecked(), &name, &uri),
+            page.login_form(&visitor, unchecked(), &name, &uri),
         )
             .into_response();
     };
@@ -90,29 +96,56 @@ pub(super) async fn log_out(
 }
 
 impl UserPage {
-    /// Returns the user whose cookie a browser sends; None if it is missing or no longer valid.
-    pub(super) async fn user(&self, headers: &HeaderMap, client: ClientAddress) -> Option<User> {
+    /// Returns the user whose cookie a browser sends.
+    pub(super) async fn user(
+        &self,
+        headers: &HeaderMap,
+        client: ClientAddress,
+    ) -> Result<User, WhyDenied> {
         User::logged_in(&self.gate, credentials_in(headers), client).await
     }
 }
 
+impl FromRequestParts<Arc<UserPage>> for Visitor {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(
+        request: &mut Parts,
+        page: &Arc<UserPage>,
+    ) -> Result<Self, Self::Rejection> {
+        let login = credentials_in(&request.headers).and_then(|sent| page.gate.cookie_login(&sent));
+        let is_restricted = |login: &CookieLogin| page.gate.tabs().is_restricted(login.for_tabs());
+        Ok(Self {
+            language: request.extensions.get().cloned().unwrap_or_default(),
+            is_restricted: login.as_ref().is_some_and(is_restricted),
+            login,
+        })
+    }
+}
+
 impl User {
-    /// Returns None unless the credentials of a cookie are valid.
+    /// Fails unless the credentials of a cookie are valid.
     pub(super) async fn logged_in(
         gate: &PageGate,
         credentials: Option<Credentials>,
         client: ClientAddress,
-    ) -> Option<Self> {
-        let login = gate
-            .pass(credentials?, client, Terms::OF_COOKIE)
-            .await
-            .ok()?;
-        Some(Self {
-            account: login.granted.who.account()?.clone(),
+    ) -> Result<Self, WhyDenied> {
+        let credentials = credentials.ok_or(WhyDenied::AuthIdMissing)?;
+        let restricted = restricted_login(gate, &credentials);
+        let login = gate.pass(credentials, client, Terms::OF_COOKIE).await?;
+        Ok(Self {
+            restricted,
+            account: login.granted.who.account().ok_or(WhyDenied::User)?.clone(),
             proof: login.granted.proof,
             servers: login.servers,
         })
     }
+}
+
+/// Returns the login of a cookie if a screen lock restricts it.
+pub(super) fn restricted_login(gate: &PageGate, credentials: &Credentials) -> Option<TabLogin> {
+    let login = gate.cookie_login(credentials)?.for_tabs();
+    gate.tabs().is_restricted(login).then_some(login)
 }
 
 /// Without a path, browsers send the cookie to this page only. With `SameSite=Lax`, other sites can link to the

@@ -89,32 +89,33 @@ impl<'a> Offers<'a> {
         user: &User,
         language: &Language,
     ) -> Vec<OtherSession> {
-        let describe = |own: &OwnSession| {
-            let profile = match self.to_resume(own) {
-                Resume::Here(id) => Some(id),
-                _ => None,
-            };
-            let started_with = own
-                .session
-                .profile
-                .as_ref()
-                .and_then(|id| self.profile(id.as_str()));
-            OtherSession {
-                name: language.render(
-                    &started_with
-                        .map_or_else(|| Card::of_session(&own.session), Card::of_profile)
-                        .name,
-                ),
-                session: own.session.id.to_string(),
-                profile,
-            }
-        };
         let sessions = own_sessions(self.view, user);
         sessions
             .iter()
             .filter(|own| own.node == *node)
-            .map(describe)
+            .map(|own| self.describe(own, language))
             .collect()
+    }
+
+    pub(super) fn describe(&self, own: &OwnSession, language: &Language) -> OtherSession {
+        let profile = match self.to_resume(own) {
+            Resume::Here(id) => Some(id),
+            _ => None,
+        };
+        let started_with = own
+            .session
+            .profile
+            .as_ref()
+            .and_then(|id| self.profile(id.as_str()));
+        OtherSession {
+            name: language.render(
+                &started_with
+                    .map_or_else(|| Card::of_session(&own.session), Card::of_profile)
+                    .name,
+            ),
+            session: own.session.id.to_string(),
+            profile,
+        }
     }
 
     /// Returns the profiles that would start a new session, by their folders.

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use proto::notice::Notice;
 use proto::{NodeId, Session, Username, v1};
 
+use crate::auth::tabs::TabLogin;
 use crate::farm::view::FarmView;
 use crate::requests::OpenServers;
 
@@ -15,6 +16,8 @@ pub(super) struct User {
     /// Proves the login to agents; none if the authservice did not issue one.
     pub(super) proof: Option<v1::LoginProof>,
     pub(super) servers: OpenServers,
+    /// The login, if a screen lock restricts it.
+    pub(super) restricted: Option<TabLogin>,
 }
 
 /// A session of the user.

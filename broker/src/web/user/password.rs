@@ -9,6 +9,7 @@ use http::{StatusCode, Uri};
 use proto::{Secret, Text, text};
 
 use super::state::{PageState, UserPage};
+use super::visitor::Visitor;
 use crate::auth::{WhyDenied, WhyKept};
 use crate::config::Branding;
 use crate::frontend::form::field;
@@ -21,6 +22,7 @@ use crate::web::common::{Language, credentials_of, render};
 struct PasswordPage<'a> {
     site: &'a Branding,
     language: &'a Language,
+    logged_in_as: Option<&'a str>,
     user: &'a str,
     /// Why the last attempt failed.
     problem: Text,
@@ -30,10 +32,11 @@ struct PasswordPage<'a> {
 
 impl UserPage {
     /// The form asks for the old password again, so that no page and no cookie contains it.
-    pub(super) fn password_form(&self, language: &Language, user: &str, problem: Text) -> Response {
+    pub(super) fn password_form(&self, visitor: &Visitor, user: &str, problem: Text) -> Response {
         render(&PasswordPage {
             site: &self.gate.settings().frontends.branding,
-            language,
+            language: &visitor.language,
+            logged_in_as: visitor.logged_in_as(),
             user,
             problem,
             needs_cookie: self.gate.needs_cookie(),
@@ -43,7 +46,7 @@ impl UserPage {
 
 pub(super) async fn change(
     State(page): PageState,
-    Extension(language): Extension<Language>,
+    visitor: Visitor,
     Extension(client): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     form: Bytes,
@@ -52,7 +55,7 @@ pub(super) async fn change(
     let credentials = credentials_of(&form);
     let user = credentials.user.clone();
     let refuse = |status: StatusCode, problem| {
-        (status, page.password_form(&language, &user, problem)).into_response()
+        (status, page.password_form(&visitor, &user, problem)).into_response()
     };
     let new = Secret::new(field(&form, "new"));
     let repeated = Secret::new(field(&form, "repeated"));
@@ -65,7 +68,7 @@ pub(super) async fn change(
     let problem = match page.gate.change_password(credentials, new, client).await {
         Ok(None) => {
             return page.login_form(
-                &language,
+                &visitor,
                 text!(
                     "Your password was changed. Log in with the new one, here or in X2Go Client."
                 ),

@@ -3,8 +3,8 @@
 //! The session at the provider outlasts ours. Without this, one click would log the next person in as the previous one,
 //! and a refused user could not choose another account.
 
-use axum::response::Response;
-use http::{HeaderMap, HeaderValue, header};
+use axum::response::{IntoResponse as _, Response};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
 use crate::web::common::cookie_value;
 
@@ -39,6 +39,19 @@ impl ProviderLogin {
             Self::New => "&prompt=login",
         }
     }
+}
+
+/// A desktop's page sets the cookie with PUT at a lock or a logout, and removes it with DELETE at an unlock. Unlike the
+/// cookie of the login, it is still there after a restart of the browser.
+pub(super) async fn change(method: Method) -> Response {
+    let mut response = StatusCode::NO_CONTENT.into_response();
+    let next = if method == Method::DELETE {
+        ProviderLogin::Any
+    } else {
+        ProviderLogin::New
+    };
+    next.store(&mut response);
+    response
 }
 
 const COOKIE: &str = "__Host-x2go-new-login";

@@ -17,7 +17,8 @@ use tracing::info;
 use super::login::new_cookie;
 use super::provider_login::ProviderLogin;
 use super::state::{PageState, UserPage, desktop_query};
-use crate::auth::{Terms, WhyDenied};
+use super::visitor::Visitor;
+use crate::auth::WhyDenied;
 use crate::config::Branding;
 use crate::frontend::form::field;
 use crate::net::ClientAddress;
@@ -38,7 +39,7 @@ struct ContinuePage<'a> {
 /// The cookie must be set under the host name to which the provider sends the browser back.
 pub(super) async fn to_public_address(
     State(page): PageState,
-    Extension(language): Extension<Language>,
+    visitor: Visitor,
     Extension(client): Extension<ClientAddress>,
     uri: Uri,
 ) -> Response {
@@ -47,13 +48,13 @@ pub(super) async fn to_public_address(
         Ok(provider) => {
             Redirect::to(&format!("{}authorize{query}", provider.page_url)).into_response()
         }
-        Err(refusal) => page.cannot_begin(&language, client, &refusal, &uri),
+        Err(refusal) => page.cannot_begin(&visitor, client, &refusal, &uri),
     }
 }
 
 pub(super) async fn to_provider(
     State(page): PageState,
-    Extension(language): Extension<Language>,
+    visitor: Visitor,
     Extension(client): Extension<ClientAddress>,
     uri: Uri,
     headers: HeaderMap,
@@ -67,7 +68,9 @@ pub(super) async fn to_provider(
             attempt.state(),
             attempt.nonce(),
             attempt.code_challenge(),
-            ProviderLogin::read(&headers).parameter()
+            visitor
+                .provider_login(ProviderLogin::read(&headers))
+                .parameter()
         );
         let pending = PendingSignOn {
             attempt,
@@ -82,12 +85,12 @@ pub(super) async fn to_provider(
     };
     redirect
         .await
-        .unwrap_or_else(|refusal| page.cannot_begin(&language, client, &refusal, &uri))
+        .unwrap_or_else(|refusal| page.cannot_begin(&visitor, client, &refusal, &uri))
 }
 
 pub(super) async fn callback(
     State(page): PageState,
-    Extension(language): Extension<Language>,
+    visitor: Visitor,
     Extension(client): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
     uri: Uri,
@@ -98,10 +101,10 @@ pub(super) async fn callback(
     let Some(pending) = PendingSignOn::find(&headers, &field(query, "state")) else {
         return match page.user(&headers, client).await {
             // The user has gone back in the browser's history.
-            Some(_) => Redirect::to("./").into_response(),
-            None => (
+            Ok(_) => Redirect::to("./").into_response(),
+            Err(_) => (
                 StatusCode::BAD_REQUEST,
-                page.login_form(&language, text!("This sign-on has expired, or was not begun in this browser. Allow cookies for this site, and try again."), "", &Uri::default()),
+                page.login_form(&visitor, text!("This sign-on has expired, or was not begun in this browser. Allow cookies for this site, and try again."), "", &Uri::default()),
             )
                 .into_response(),
         };
@@ -121,7 +124,7 @@ pub(super) async fn callback(
         (
             StatusCode::FORBIDDEN,
             page.login_form(
-                &language,
+                &visitor,
                 text!("The sign-on was cancelled, or the sign-on service has refused it."),
                 "",
                 &pending.link,
@@ -134,15 +137,13 @@ pub(super) async fn callback(
             code,
             issuer: field(query, "iss"),
         };
-        let mut login = page
-            .log_in_with(&language, callback, &pending, client)
-            .await;
+        let mut login = page.log_in_with(&visitor, callback, &pending, client).await;
         if let Ok(response) = &mut login
             && ProviderLogin::read(&headers) == ProviderLogin::New
         {
             ProviderLogin::Any.store(response);
         }
-        login.unwrap_or_else(|refusal| page.show_refusal(&language, &refusal, &pending.link))
+        login.unwrap_or_else(|refusal| page.show_refusal(&visitor, &refusal, &pending.link))
     };
     (
         AppendHeaders([(header::SET_COOKIE, pending.removal())]),
@@ -154,14 +155,17 @@ pub(super) async fn callback(
 impl UserPage {
     async fn log_in_with(
         &self,
-        language: &Language,
+        visitor: &Visitor,
         callback: SignOnCallback,
         pending: &PendingSignOn,
         client: ClientAddress,
     ) -> Result<Response, SignOnAnswer> {
         let credentials = self.gate.finish_sign_on(callback, client).await?;
         let name = credentials.user.clone();
-        let passed = self.gate.pass(credentials, client, Terms::USUAL).await;
+        let passed = self
+            .gate
+            .pass(credentials, client, visitor.terms_of_new_login())
+            .await;
         let authid = match passed.map(|login| login.granted.authid) {
             Ok(Some(authid)) => authid,
             Ok(None) | Err(WhyDenied::Unavailable) => {
@@ -186,7 +190,7 @@ impl UserPage {
         let next = match desktop_query(&pending.link) {
             Some(query) => render(&ContinuePage {
                 site: &self.gate.settings().frontends.branding,
-                language,
+                language: &visitor.language,
                 query: &query,
                 // Opening a desktop takes it from its client, which no other site may cause.
                 needs_click: pending.is_from_other_site,
@@ -203,16 +207,16 @@ impl UserPage {
 
     fn cannot_begin(
         &self,
-        language: &Language,
+        visitor: &Visitor,
         client: ClientAddress,
         refusal: &SignOnAnswer,
         link: &Uri,
     ) -> Response {
         self.gate.report_failed_sign_on(client, refusal);
-        self.show_refusal(language, refusal, link)
+        self.show_refusal(visitor, refusal, link)
     }
 
-    fn show_refusal(&self, language: &Language, refusal: &SignOnAnswer, link: &Uri) -> Response {
+    fn show_refusal(&self, visitor: &Visitor, refusal: &SignOnAnswer, link: &Uri) -> Response {
         let name = refusal.name.as_str();
         let mut status = StatusCode::FORBIDDEN;
         let text = match refusal.result() {
@@ -246,7 +250,7 @@ impl UserPage {
                 text!("Single sign-on does not work at the moment. Try again later.")
             }
         };
-        let mut response = (status, self.login_form(language, text, "", link)).into_response();
+        let mut response = (status, self.login_form(visitor, text, "", link)).into_response();
         if status == StatusCode::FORBIDDEN && refusal.result() != SignOnResult::Invalid {
             ProviderLogin::New.store(&mut response);
         }

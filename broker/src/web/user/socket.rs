@@ -48,6 +48,14 @@ pub(super) async fn upgrade(
     response
 }
 
+/// Parses the field `session` of a query.
+pub(super) fn wanted_desktop(session: &str) -> Option<WantedDesktop> {
+    match session {
+        "" => Some(WantedDesktop::Any),
+        id => SessionId::parse(id).ok().map(WantedDesktop::Only),
+    }
+}
+
 fn parse(request: &Request, client: ClientAddress) -> Option<DesktopRequest> {
     let field = |name| field(request.uri().query().unwrap_or_default().as_bytes(), name);
     Some(DesktopRequest {
@@ -55,10 +63,7 @@ fn parse(request: &Request, client: ClientAddress) -> Option<DesktopRequest> {
         client,
         language: request.extensions().get().cloned().unwrap_or_default(),
         profile: field("profile"),
-        wanted: match field("session").as_str() {
-            "" => WantedDesktop::Any,
-            id => WantedDesktop::Only(SessionId::parse(id).ok()?),
-        },
+        wanted: wanted_desktop(&field("session"))?,
         size: Size::nearest(field("width").parse().ok()?, field("height").parse().ok()?),
         keyboard: Keyboard::parse(&field("keyboard"))?,
         locales: Locales::from_names(field("locales").split(',')),

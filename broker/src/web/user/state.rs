@@ -12,9 +12,12 @@ use runtime::Clock;
 use super::offers::Offers;
 use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
 use super::pages::{SessionRow, SessionsPage, line_of};
+use super::visitor::Visitor;
+use crate::auth::WhyDenied;
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::form::field;
-use crate::requests::PageGate;
+use crate::live_config::Settings;
+use crate::requests::{NoDesktop, PageGate};
 use crate::web::common::{Language, LoginPage, render};
 use crate::web::desktop::DesktopServices;
 
@@ -34,28 +37,50 @@ impl UserPage {
     /// `user` is the name that was typed before. If `uri` names a desktop, the login leads there.
     pub(super) fn login_form(
         &self,
-        language: &Language,
+        visitor: &Visitor,
         problem: Text,
         user: &str,
         uri: &Uri,
     ) -> Response {
-        let settings = self.gate.settings();
+        render(&self.login_page(&self.gate.settings(), visitor, problem, user, uri))
+    }
+
+    /// Answers a request whose cookie is missing or was refused.
+    pub(super) fn without_login(&self, visitor: &Visitor, why: WhyDenied, uri: &Uri) -> Response {
+        let problem = match (visitor.logged_in_as(), why) {
+            (None, _) => Text::default(),
+            (Some(_), WhyDenied::Unavailable) => NoDesktop::Unchecked.text(),
+            (Some(_), _) => text!("Your login can't be used at the moment, or from this network."),
+        };
+        self.login_form(visitor, problem, "", uri)
+    }
+
+    pub(super) fn login_page<'a>(
+        &self,
+        settings: &'a Settings,
+        visitor: &'a Visitor,
+        problem: Text,
+        user: &str,
+        uri: &Uri,
+    ) -> LoginPage<'a> {
         let purpose = match settings.frontends.novnc {
             Some(_) => {
                 text!("Open your desktop in this browser, or suspend and end your sessions.")
             }
             None => text!("See, suspend and end your sessions on all servers."),
         };
-        render(&LoginPage {
+        LoginPage {
             site: &settings.frontends.branding,
             methods: settings.frontends.login_methods,
-            language,
+            language: &visitor.language,
+            logged_in_as: visitor.logged_in_as(),
+            sessions: Vec::new(),
             purpose,
             problem,
             user: user.to_owned(),
             query: desktop_query(uri).unwrap_or_default(),
             needs_cookie: self.gate.needs_cookie(),
-        })
+        }
     }
 
     /// Shows the sessions of an account. `problem` tells why the last order failed.
