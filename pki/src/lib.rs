@@ -65,7 +65,8 @@ pub use join_token::{JoinToken, TokenSyntaxError};
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
 pub use renewal_schedule::RENEWABLE_FOR;
 pub use roster::{
-    Departure, ListedBroker, departed_servers, listed_brokers, note_seen_brokers, seen_brokers,
+    Departure, ListedBroker, departed_servers, listed_brokers, note_seen_brokers, removed_hosts,
+    seen_brokers,
 };
 pub use signature::{
     SIGNATURE_BYTES, SignStatementError, Signers, TrustedLeaf, VerifyStatementError,

@@ -155,6 +155,16 @@ pub fn departed_servers(identity: &Path) -> Result<BTreeMap<String, Departure>, 
     Ok(servers.collect())
 }
 
+/// Returns the revoked hosts and the retired brokers, unless they have joined again.
+pub fn removed_hosts(identity: &Path) -> Result<BTreeSet<NodeName>, FileError> {
+    let list = Revocations::read(identity)?;
+    let mut removed = BTreeSet::from_iter(list.exclusions.removed_hosts().cloned());
+    for node in listed_brokers(identity).iter().flat_map(|it| &it.node) {
+        removed.remove(node);
+    }
+    Ok(removed)
+}
+
 pub(crate) fn store_departed(identity: &Path, servers: &[String]) -> Result<(), FileError> {
     let text: String = servers.iter().map(|node| format!("{node}\n")).collect();
     replace(&identity.join(DEPARTED), &text)

@@ -43,6 +43,13 @@ pub enum VerifyStatementError {
     Signature,
 }
 
+impl VerifyStatementError {
+    /// Returns whether the leaf is on the list of revoked certificates.
+    pub fn is_revoked(&self) -> bool {
+        *self == Self::Untrusted(CertificateError::Revoked.into())
+    }
+}
+
 /// A verified leaf of another member, for its signatures.
 #[derive(Clone, Debug)]
 pub struct TrustedLeaf {

@@ -4,6 +4,7 @@ mod brokers;
 mod certificates;
 mod copies;
 mod host_keys;
+mod removed_brokers;
 mod retirement;
 mod rooted_host;
 mod sshd;

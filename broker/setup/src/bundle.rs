@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::Revisions;
 use crate::permissions::Permissions;
+use crate::signature::SignedLine;
 
 /// One line of JSON. It contains private keys and tokens.
 #[derive(Default, Serialize, Deserialize)]
@@ -117,13 +118,14 @@ impl Bundle {
         file.map_or(Ok(Vec::new()), File::content)
     }
 
+    /// Returns one line, without a line break.
     pub(crate) fn into_line(mut self) -> Result<String> {
         let sign_on = self.content_of(SETTINGS_FILE.as_ref())?;
         let sign_on = SignOnSettings::parse(&String::from_utf8_lossy(&sign_on));
         if sign_on.is_ok_and(|settings| settings.is_some_and(|it| !it.claim_lookup.is_literal())) {
             self.version = WITH_CLAIM_LOOKUP;
         }
-        let line = serde_json::to_string(&self).context("a file name is not UTF-8")? + "\n";
+        let line = serde_json::to_string(&self).context("a file name is not UTF-8")?;
         ensure!(
             line.len() <= MAX_BYTES,
             "the files are larger than {} MB",
@@ -133,11 +135,11 @@ impl Bundle {
     }
 
     /// Finds a bundle in the output of a command.
-    pub(crate) fn parse(output: &str) -> Result<Self> {
-        let line = output
-            .lines()
-            .find_map(|line| line.get(line.find(START)?..));
-        let line = line.context("the input is not from x2gobroker-setup --export")?;
+    pub(crate) fn find(output: &str) -> Result<SignedLine<'_>> {
+        SignedLine::find(output, START).context("the input is not from x2gobroker-setup --export")
+    }
+
+    pub(crate) fn parse(line: &str) -> Result<Self> {
         // The error of the parser could quote a secret.
         let Ok(bundle) = serde_json::from_str::<Self>(line) else {
             bail!("the input is incomplete, or from a later version of x2gobroker-setup");

@@ -16,6 +16,7 @@ use crate::history::{self, History};
 use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::options::Setup;
 use crate::output::{PROGRAM, warn};
+use crate::signature::Signer;
 use crate::{factors, ssh};
 
 pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
@@ -58,8 +59,14 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
             bundle.tokens.insert(role.to_string(), token);
         }
     }
+    let line = bundle.into_line()?;
+    // A broker without a usable certificate must still give its files away.
+    let output = match Signer::load(host) {
+        Ok(signer) => signer.sign(&line)?,
+        Err(_) => line + "\n",
+    };
     io::stdout()
-        .write_all(bundle.into_line()?.as_bytes())
+        .write_all(output.as_bytes())
         .context("standard output")
 }
 

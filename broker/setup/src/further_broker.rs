@@ -164,7 +164,7 @@ fn fetch(options: &Setup, source: &str, broker: &BrokerFacts) -> Result<Bundle> 
     }
     let node = options.replace.then_some(&broker.node);
     if options.run.dry_run {
-        return source::fetch(source, &[]);
+        return source::fetch(options, source, &[]);
     }
     let mut wanted = Vec::from_iter(options.ssh_host_keys.then_some("--ssh-host-keys"));
     let Some(ca) = &options.ca else {
@@ -173,9 +173,9 @@ fn fetch(options: &Setup, source: &str, broker: &BrokerFacts) -> Result<Bundle> 
             wanted.extend(node.iter().flat_map(|node| ["--node", node.as_str()]));
         }
         wanted.extend(options.spare_ca.then_some("--spare-ca"));
-        return source::fetch(source, &wanted);
+        return source::fetch(options, source, &wanted);
     };
-    let mut bundle = source::fetch(source, &wanted)?;
+    let mut bundle = source::fetch(options, source, &wanted)?;
     bundle.ca = options.spare_ca.then(|| source::fetch_ca(ca)).transpose()?;
     for role in roles_to_join(broker).map(JoinFacts::role) {
         bundle

@@ -25,6 +25,7 @@ mod push;
 mod retire;
 mod serving;
 mod sign_on;
+mod signature;
 mod source;
 mod ssh;
 mod sshd_rules;

@@ -6,10 +6,12 @@ use provision::{Host, SETUP_PROGRAM};
 
 use crate::options::Setup;
 use crate::output::PROGRAM;
+use crate::signature::Signer;
 use crate::{export, serving, ssh};
 
 pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
     let brokers = ssh::other_brokers(host).await?;
+    let signer = Signer::load(host).context(UNCHANGED)?;
     let checked = host
         .run("/usr/bin/x2gobroker", &["check-config", "--start-only"])
         .await;
@@ -18,6 +20,7 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
         .await
         .context(UNCHANGED)?
         .into_line()?;
+    let bundle = signer.sign(&bundle)?;
     let mut command = vec![SETUP_PROGRAM, "--from", "-", "--pushed"];
     command.extend(options.overwrite.then_some("--overwrite"));
     command.extend(

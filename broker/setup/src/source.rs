@@ -7,16 +7,23 @@ use pki::{NodeName, Role};
 use provision::{CA_PROGRAM, SETUP_PROGRAM, TokenSource};
 
 use crate::bundle::Bundle;
+use crate::options::Setup;
+use crate::signature::check_sender;
 use crate::ssh::{read_limited, run_on};
 
 /// Returns the files of the broker at an SSH destination, or on standard input for `-`.
-pub(crate) fn fetch(source: &str, options: &[&str]) -> Result<Bundle> {
-    if source == "-" {
-        return Bundle::parse(&read_limited(io::stdin().lock())?);
-    }
-    let mut command = vec![SETUP_PROGRAM, "--export"];
-    command.extend(options);
-    Bundle::parse(&run_on(source, &command)?)
+pub(crate) fn fetch(options: &Setup, source: &str, wanted: &[&str]) -> Result<Bundle> {
+    let output = if source == "-" {
+        read_limited(io::stdin().lock())?
+    } else {
+        run_on(source, &[&[SETUP_PROGRAM, "--export"], wanted].concat())?
+    };
+    let line = Bundle::find(&output)?;
+    let bundle = Bundle::parse(line.text)?;
+    let host = options.run.host();
+    check_sender(&host, line, bundle.host.as_deref(), options.pushed)
+        .context("nothing was changed")?;
+    Ok(bundle)
 }
 
 /// Returns a copy of the CA at an SSH destination.

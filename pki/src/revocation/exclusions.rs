@@ -91,6 +91,17 @@ impl Exclusions {
             .filter(|(node, stamp)| self.of_member(node, Role::Agent) == Some(*stamp))
     }
 
+    /// Returns the brokers that have left, and the hosts that were excluded in all roles and have not joined in any since.
+    pub(crate) fn removed_hosts(&self) -> impl Iterator<Item = &NodeName> {
+        self.last.iter().filter_map(|((node, role), last)| {
+            let is_removed = match role {
+                None => self.of_host(node).all(|(_, stamp)| stamp <= last.stamp),
+                Some(role) => *role == Role::Broker && last.has_left,
+            };
+            is_removed.then_some(node)
+        })
+    }
+
     /// Returns those that apply to the role agent alone.
     pub(crate) fn of_servers(&self) -> impl Iterator<Item = (&NodeName, Exclusion)> {
         let of_agents = self

@@ -276,7 +276,7 @@ fn daemon_gets_revisions_but_no_digest_of_a_secret() {
 fn copy_from_a_version_without_revisions_undoes_nothing_and_is_not_undone() {
     let site = LoopbackSite::create();
     let [first, second, third] = &three_brokers(&site);
-    let from_older = "../127.0.0.3/usr/sbin/x2gobroker-setup --export | sed s/revisions/unknown/ | x2gobroker-setup --from -";
+    let from_older = "../127.0.0.3/usr/sbin/x2gobroker-setup --export | sed -e s/revisions/unknown/ -e /^x2gobroker-signature/d | x2gobroker-setup --from -";
     first.run(&format!(
         "echo name=First >>{PROFILES}; x2gobroker-setup --export"
     ));
@@ -339,7 +339,7 @@ fn push_misses_a_broker_of_another_distribution_until_it_has_the_access_rules() 
         )
     };
     first.run(&add("auth requisite"));
-    let receive = r#"../127.0.0.1/usr/sbin/x2gobroker-setup --export | sed 's/"distribution":"/&Not /' |
+    let receive = r#"../127.0.0.1/usr/sbin/x2gobroker-setup --export | sed 's/"distribution":"/&Not /; /^x2gobroker-signature/d' |
         x2gobroker-setup --from - --pushed --dry-run"#;
     second.run(&add("# auth requisite"));
     let said = second.try_run(receive).unwrap_err();

@@ -2,11 +2,10 @@
 
 use tests::wait::{Progress, wait_until};
 
-use super::rooted_host::{RootedHost, assert_same};
+use super::rooted_host::{RENEW, RootedHost, assert_same};
 use super::two_hosts::{COPY, JOIN, TwoHosts};
 
 const BROKER_WITH_SPARE: &[&str] = &["rm usr/sbin/x2gobroker-agentd", COPY];
-const RENEW: &str = "run/programs/x2gobroker-renew --dir $PWD/etc/x2go/pki";
 const RETIRE: &str = "x2gobroker-retire";
 const MEMBERS: &str = "x2gobroker-ca members";
 
@@ -154,7 +153,7 @@ fn report_key(hosts: &TwoHosts) {
 }
 
 #[track_caller]
-fn assert_refused(host: &RootedHost, command: &str, reason: &str) {
+pub(super) fn assert_refused(host: &RootedHost, command: &str, reason: &str) {
     let before = host.snapshot();
     let said = host.try_run(command).unwrap_err();
     assert!(said.contains(reason), "{said}");

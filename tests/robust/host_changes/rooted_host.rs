@@ -131,6 +131,7 @@ fn shell(root: &Path, script: &str) -> Command {
     shell
 }
 
+pub(super) const RENEW: &str = "run/programs/x2gobroker-renew --dir $PWD/etc/x2go/pki";
 const WAIT_FOR_UNIT: &str = "until [ -e state/x2gobroker-ca.service ]; do sleep 0.1; done";
 
 /// With the socket unit, setup does not try the broker's port.

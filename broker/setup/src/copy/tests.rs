@@ -50,8 +50,8 @@ impl Brokers {
     }
 
     fn differences(&self) -> Differences {
-        let output = format!("Welcome\nno line break{}Bye\n", self.export().unwrap());
-        let bundle = Bundle::parse(&output).unwrap();
+        let output = format!("Welcome\nno line break{}\nBye\n", self.export().unwrap());
+        let bundle = parse(&output).unwrap();
         Differences::read(
             &Host::below(self.root.path()),
             &bundle,
@@ -132,6 +132,10 @@ fn broker_of_another_farm_is_recognised() {
     bundle.roots = root("old") + &root("new");
     let fits = [root("new"), String::new(), root("other")].map(|own| bundle.fits_roots(&own));
     assert_eq!(fits, [true, true, false]);
+}
+
+fn parse(output: &str) -> anyhow::Result<Bundle> {
+    Bundle::parse(Bundle::find(output)?.text)
 }
 
 fn write(path: &Path, text: &str, mode: u32) {
@@ -292,7 +296,7 @@ fn damaged_input_is_refused() {
             "can't be copied",
         ),
     ] {
-        let error = Bundle::parse(&input).err().unwrap().to_string();
+        let error = parse(&input).err().unwrap().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -1,0 +1,66 @@
+//! What a broker can do to the others before and after it is removed from the farm.
+
+use tests::site::LoopbackSite;
+use tests::wait::{Progress, wait_until};
+
+use super::brokers::{PUSH, copy_from, three_brokers};
+use super::retirement::assert_refused;
+use super::rooted_host::{RENEW, RootedHost};
+
+#[test]
+fn revoked_broker_changes_nothing_even_with_a_key_of_root() {
+    let site = LoopbackSite::create();
+    let [first, second, third] = &three_brokers(&site);
+    second.run(&format!("echo name=Before >>{PROFILES}; {PUSH}"));
+    revoke_second(first, &[first, third]);
+    second.run(&format!("echo command=After >>{PROFILES}"));
+    let said = second.try_run(PUSH).unwrap_err();
+    assert_eq!(said.matches(REMOVED).count(), 2, "{said}");
+    assert_refused(first, &copy_from(1), REMOVED);
+    for (edit, reason) in [
+        ("", REMOVED),
+        ("s/host\":\"127.0.0.2/host\":\"127.0.0.3/", REMOVED),
+        ("2d", REMOVED),
+        ("2d; s/127.0.0.2/other/g", "does not list other"),
+        ("2d; s/127.0.0.2/127.0.0.1/g", "does not list 127.0.0.1"),
+    ] {
+        assert_refused(first, &pushed_by("127.0.0.2", edit), reason);
+    }
+    for host in [first, third] {
+        let profiles = host.run(&format!("cat {PROFILES}"));
+        assert!(profiles.ends_with("name=Before\n"), "{profiles}");
+    }
+    // Without its signature, this is a push of version 0.6.0.
+    first.run(&pushed_by("127.0.0.3", "2d"));
+    let altered = pushed_by("127.0.0.3", "1s/420/438/");
+    assert_refused(first, &altered, "cut or altered");
+}
+
+#[test]
+fn key_that_a_broker_process_can_read_signs_no_push() {
+    let site = LoopbackSite::create();
+    let [first, second, _third] = &three_brokers(&site);
+    second.run("cp etc/x2go/pki/broker/leaf.* etc/x2go/pki/auth");
+    assert_refused(first, &pushed_by("127.0.0.2", ""), "with the role broker");
+}
+
+/// Returns the receiving end of a push whose bundle and signature a script for sed has edited.
+fn pushed_by(sender: &str, edit: &str) -> String {
+    format!(
+        "../{sender}/usr/sbin/x2gobroker-setup --export | sed '{edit}' | x2gobroker-setup --from - --pushed"
+    )
+}
+
+/// Returns what the command has printed, once these hosts know of the revocation.
+fn revoke_second(ca: &RootedHost, informed: &[&RootedHost]) -> String {
+    let said = ca.run("x2gobroker-ca revoke 127.0.0.2");
+    for host in informed {
+        let _renew = host.start(RENEW);
+        let has_learnt = "! grep 127.0.0.2 etc/x2go/pki/auth/brokers";
+        wait_until(|| Progress::retry(host.try_run(has_learnt)));
+    }
+    said
+}
+
+const PROFILES: &str = "etc/x2go/broker/x2gobroker-sessionprofiles.conf";
+const REMOVED: &str = "was revoked, replaced or retired";
