@@ -41,8 +41,10 @@ fn two_brokers_act_as_one_over_ssh_and_in_changes_and_faults() {
     check_ssh_clients(&lab, first);
     Tab::open(&lab, HostName::broker(1), "alice", "profile=farm").wait_for("picture");
     check_history(first, second, &packages);
+    check_key_for_pushes(first, second);
     check_push(first, second);
     check_authservices(first, second);
+    check_revocation(first, second);
 }
 
 /// The session starts at one broker, and resumes at the other.
@@ -133,6 +135,33 @@ fn check_history(first: &Booted<'_>, second: &Booted<'_>, packages: &str) {
     wait_until_ready(first, "broker2");
 }
 
+/// Takes root's own keys and known hosts away, so that the later pushes have only what setup has made.
+fn check_key_for_pushes(first: &Booted<'_>, second: &Booted<'_>) {
+    on_all(&[first, second], |host| {
+        shell(
+            host,
+            "cd /root/.ssh; mv id_ed25519 own_key; rm config known_hosts",
+        );
+    });
+    let login = "ssh -n -i /var/lib/x2gobroker-setup/push-key -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null";
+    for (arguments, expected) in [
+        ("broker1 id", "the input is not from x2gobroker-setup"),
+        ("-W localhost:22 broker1", "administratively prohibited"),
+    ] {
+        let said = shell(second, &format!("! {login} {arguments} 2>&1"));
+        assert!(said.contains(expected), "{said}");
+    }
+}
+
+fn check_revocation(first: &Booted<'_>, second: &Booted<'_>) {
+    shell(first, "x2gobrokerctl revoke broker2");
+    wait_for_text(first, "cat /etc/x2go/pki/auth/revoked || :", "* broker2");
+    let push = format!("echo name=Revoked >>{PROFILES}; ! x2gobrokerctl push 2>&1");
+    let said = shell(second, &push);
+    assert!(said.contains("this broker was revoked"), "{said}");
+    shell(first, &format!("! grep Revoked {PROFILES}"));
+}
+
 fn check_push(first: &Booted<'_>, second: &Booted<'_>) {
     let push = |edit: &str| {
         println!("{}", shell(first, &format!("{edit}; x2gobrokerctl push")));
@@ -155,7 +184,10 @@ fn check_push(first: &Booted<'_>, second: &Booted<'_>) {
         "The brokers disagree about ",
     );
     let said = shell(second, "! x2gobrokerctl push 2>&1");
-    assert!(said.contains("were missed: broker1"), "{said}");
+    assert!(
+        said.contains("would undo") && said.contains("were missed: broker1"),
+        "{said}"
+    );
     // This one needs a restart.
     push("printf '[status]\nbind = 127.0.0.1:7470\n' >>/etc/x2go/x2gobroker.conf");
     for host in [first, second] {

@@ -138,7 +138,7 @@ fn push() -> Command {
         .args([
             flag("overwrite", "Replace files even if that undoes a change, or if the HTTPS certificate has none of the old names"),
             flag("allow-fewer-factors", "Continue even if a broker would let users in without a second factor that this one asks for"),
-            option("ssh-user", "USER", "Log in as this user, who needs sudo without a password [default: root]"),
+            option("ssh-user", "USER", "Log in as this user, who needs sudo without a password [default: root, with the key for pushes]"),
             dry_run(),
         ])
 }

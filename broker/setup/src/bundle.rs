@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::Revisions;
 use crate::permissions::Permissions;
+use crate::push_key::PushKey;
 use crate::signature::SignedLine;
 
 /// One line of JSON. It contains private keys and tokens.
@@ -50,6 +51,8 @@ pub(crate) struct Bundle {
     pub(crate) brokers: BTreeMap<String, String>,
     /// None unless keepalived runs there.
     pub(crate) floating_addresses: Option<Vec<String>>,
+    /// None up to version 0.6.0.
+    pub(crate) push_key: Option<PushKey>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -17,7 +17,7 @@ use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::options::Setup;
 use crate::output::{PROGRAM, warn};
 use crate::signature::Signer;
-use crate::{factors, ssh};
+use crate::{factors, push_key, ssh};
 
 pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
     ensure!(
@@ -25,6 +25,9 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
         "the output contains private keys; pipe it to x2gobroker-setup --from - on the other host"
     );
     let mut bundle = collect(host, &options.run).await?;
+    if !bundle.roots.is_empty() {
+        bundle.push_key = push_key::provide(&options.run).await;
+    }
     if options.ssh_host_keys {
         ensure_shareable(&configuration(host)?)?;
         let keys = HostKeyFacts::read(host).await?;

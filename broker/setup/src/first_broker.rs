@@ -1,6 +1,6 @@
 //! A run without `--from`: sets up the first host of a farm, or changes what the options name on any broker.
 
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -49,7 +49,9 @@ pub(crate) async fn run(options: &Setup) -> Result<()> {
         .zip(options.key.as_deref())
         .map(<[_; 2]>::from);
     let input = given.is_some_and(|files| files.into_iter().any(is_input));
-    let input = input.then(|| standard_input(host)).transpose()?;
+    let input = input
+        .then(|| file_in_memory(host, io::stdin().lock()))
+        .transpose()?;
     let resolve = |path| {
         input
             .as_ref()
@@ -315,10 +317,10 @@ async fn idle_roles(host: &Host, node: &NodeName) -> String {
 }
 
 /// Returns a file in memory that only root can read.
-fn standard_input(host: &Host) -> Result<NamedTempFile> {
+pub(crate) fn file_in_memory(host: &Host, input: impl Read) -> Result<NamedTempFile> {
     let mut file = NamedTempFile::with_prefix_in("standard-input.", host.path("/run"))
         .context("can't write in /run")?;
-    let mut input = io::stdin().lock().take(MAX_FILE_BYTES as u64 + 1);
+    let mut input = input.take(MAX_FILE_BYTES as u64 + 1);
     io::copy(&mut input, &mut file).context("standard input")?;
     Ok(file)
 }

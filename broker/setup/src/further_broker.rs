@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use broker::cli::sources::without_warnings;
 use broker::cli::terminal::print;
 use broker::config::{Config, OwnPart, OwnSettings, keepalived};
@@ -24,6 +24,7 @@ use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::https::{self, CertificateRequest, HttpsFacts, own_names};
 use crate::options::Setup;
 use crate::output::{PROGRAM, print_client_settings, warn};
+use crate::push_key::{NEEDS_LOGIN, PushKeyFacts};
 use crate::{known_hosts, serving, sign_on, source, ssh};
 
 struct CopyFacts {
@@ -38,6 +39,8 @@ struct CopyFacts {
     config: Config,
     factors: FactorFacts,
     spare: SpareFacts,
+    /// An error here does not stop the copy.
+    push_key: Result<PushKeyFacts>,
     /// Whether the CA of the other broker's farm is on this host.
     has_ca: bool,
 }
@@ -57,7 +60,13 @@ pub(crate) async fn run(options: &Setup, source: &str) -> Result<()> {
         require(host, CA_PROGRAM, "x2gobroker-ca")?;
     }
     // Before other commands have to wait, since ssh may ask questions.
-    let mut bundle = fetch(options, source, &BrokerFacts::read(host).await?)?;
+    let bundle = fetch(options, source, &BrokerFacts::read(host).await?)?;
+    install(options, source, bundle).await
+}
+
+/// Installs a bundle whose sender has been checked.
+pub(crate) async fn install(options: &Setup, source: &str, mut bundle: Bundle) -> Result<()> {
+    let host = &options.run.host();
     let executor = Executor::new(PROGRAM, &options.run).await?;
     factors::add_separator(host, &mut bundle);
     sign_on::turn_off_unless_in(host, &mut bundle);
@@ -229,6 +238,7 @@ impl CopyFacts {
             config: config_after_copy(host, &broker, bundle, &files).context(KEEPS_FILES)?,
             factors: FactorFacts::read(host, &broker.config, &files).await?,
             spare: SpareFacts::read(host).await?,
+            push_key: PushKeyFacts::read(host).await,
             profile_files: Vec::from_iter(
                 broker
                     .origin
@@ -372,6 +382,11 @@ fn plan(facts: &CopyFacts, bundle: &Bundle, options: &Setup) -> Result<Plan> {
         " (if it has the name of a lost host, add --replace)"
     };
     plan.append(broker.plan_joins(tokens(facts, bundle, options)?, options.tuning(), hint));
+    if let Some(key) = &bundle.push_key {
+        let own = facts.push_key.as_ref();
+        let own = own.map_err(|error| anyhow!("{error:#}"));
+        plan.append_optional(own.and_then(|own| own.plan(key)), NEEDS_LOGIN);
+    }
     if options.spare_ca && options.run.dry_run {
         plan.say("Store a spare CA\n");
     } else if options.spare_ca {

@@ -20,9 +20,12 @@ pub(crate) struct KeyChange {
 pub(crate) fn announce(changes: &[KeyChange], destinations: &[String]) -> Result<()> {
     let input = serde_json::to_string(changes)?;
     for destination in destinations {
-        if let Err(error) =
-            ssh::send_to(destination, &[SETUP_PROGRAM, "--accept-host-keys"], &input)
-        {
+        if let Err(error) = ssh::send_to(
+            None,
+            destination,
+            &[SETUP_PROGRAM, "--accept-host-keys"],
+            &input,
+        ) {
             warn(format!(
                 "{error:#}\nIf root there knows this host's old keys, remove them with ssh-keygen -R"
             ));

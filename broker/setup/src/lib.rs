@@ -7,6 +7,7 @@ mod backup;
 mod bundle;
 mod certified;
 mod copy;
+mod delivery;
 mod edit;
 mod export;
 mod factors;
@@ -22,6 +23,7 @@ mod options;
 mod output;
 mod permissions;
 mod push;
+mod push_key;
 mod retire;
 mod serving;
 mod sign_on;
@@ -43,10 +45,13 @@ use provision::{BrokerPart, Executor, Host, Plan};
 use runtime::{AgentAccount, process};
 
 use accounts::AccountFacts;
+use bundle::Bundle;
+use delivery::Delivery;
 use https::{CERTIFICATE, HttpsFiles};
 use options::{Action, Setup};
 use output::{PROGRAM, warn_of_exposure};
 use retire::RetireFacts;
+use signature::RemovedBroker;
 
 /// Returns the command line, for the man page.
 pub fn command() -> clap::Command {
@@ -56,7 +61,13 @@ pub fn command() -> clap::Command {
 pub fn setup() -> ExitCode {
     let options = Setup::parse();
     let done = process::block_on(Box::pin(run(&options)));
-    end_tool(PROGRAM, done.map(|()| ExitCode::SUCCESS))
+    let is_removed = done.as_ref().is_err_and(anyhow::Error::is::<RemovedBroker>);
+    let exit_code = end_tool(PROGRAM, done.map(|()| ExitCode::SUCCESS));
+    // Only for the programs that would try another login.
+    match options.action() {
+        Action::Receive | Action::SendCertificate(_) if is_removed => delivery::REMOVED.into(),
+        _ => exit_code,
+    }
 }
 
 async fn run(options: &Setup) -> Result<()> {
@@ -64,18 +75,12 @@ async fn run(options: &Setup) -> Result<()> {
     let host = &run.host();
     ensure!(host.is_privileged(), "run this as root");
     match options.action() {
-        Action::SetUp
-            if options.unless_own
-                && facts::configuration(host)?
-                    .own_parts
-                    .contains(&OwnPart::Certificate) =>
-        {
-            Ok(())
-        }
-        Action::SetUp => first_broker::run(options).await,
+        Action::SetUp => set_up(host, options).await,
         Action::CopyFrom(source) => Box::pin(further_broker::run(options, source)).await,
         Action::Export => export::run(host, options).await,
         Action::Push => Box::pin(push::run(host, options)).await,
+        Action::Receive => Box::pin(receive(host, options)).await,
+        Action::SendCertificate(broker) => push::send_certificate(host, broker, options).await,
         Action::AcceptHostKeys => {
             let executor = Executor::new(PROGRAM, run).await?;
             executor.finish(known_hosts::plan_acceptance(host)?).await
@@ -106,6 +111,31 @@ async fn run(options: &Setup) -> Result<()> {
         }
         Action::PrintPlan(part) => {
             print(&(serde_json::to_string(&plan_part(host, part).await?)? + "\n"))
+        }
+    }
+}
+
+async fn set_up(host: &Host, options: &Setup) -> Result<()> {
+    if options.unless_own
+        && facts::configuration(host)?
+            .own_parts
+            .contains(&OwnPart::Certificate)
+    {
+        return Ok(());
+    }
+    first_broker::run(options).await
+}
+
+async fn receive(host: &Host, options: &Setup) -> Result<()> {
+    match delivery::receive(host).await? {
+        None => Ok(()),
+        Some(Delivery::Files {
+            bundle,
+            options: push,
+        }) => further_broker::install(&options.for_push(push), "-", Bundle::parse(&bundle)?).await,
+        Some(Delivery::Certificate { pem, unless_own }) => {
+            let file = first_broker::file_in_memory(host, pem.as_bytes())?;
+            set_up(host, &options.for_certificate(file.path(), unless_own)).await
         }
     }
 }

@@ -1,12 +1,13 @@
 //! The command line of `x2gobroker-setup`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Parser, Subcommand};
 use pki::{FarmName, NodeName};
 use provision::{BrokerPart, RunOptions, Tuning};
 use runtime::AgentAccount;
 
+use crate::delivery::PushOptions;
 use crate::mode::Request;
 use crate::output::PROGRAM;
 use crate::sign_on::SignOnOptions;
@@ -26,11 +27,12 @@ use crate::sign_on::SignOnOptions;
 /// It is safe to run this program again: it preserves the CA, the certificates and your settings,
 /// and never brings back a role that was revoked, given up or disabled. Except with --from or --push, it never
 /// modifies an existing /etc/x2go/broker/defaults.conf.
-#[derive(Debug, Parser)]
+#[derive(Debug, Default, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), args_conflicts_with_subcommands = true)]
 #[command(group = ArgGroup::new("alone").conflicts_with_all(["farm", "name", "certificate", "key", "certificate_only",
     "browser_desktops", "no_tuning", "address", "transfer", "push", "ssh_host_keys", "overwrite", "ssh_user", "ca", "spare_ca", "replace", "allow_fewer_factors", "with_tokens", "node"]))]
 #[command(group = ArgGroup::new("copy").args(["from", "push"]))]
+#[command(group = ArgGroup::new("hook").args(["certificate_only", "send_certificate"]))]
 pub(crate) struct Setup {
     #[command(subcommand)]
     command: Option<Command>,
@@ -102,7 +104,7 @@ pub(crate) struct Setup {
           "spare_ca", "replace", "ssh_host_keys", "with_tokens", "node"])]
     push: bool,
 
-    /// With --push, log in as this user, who needs sudo without a password [default: root].
+    /// With --push, log in as this user, who needs sudo without a password [default: root, with the key for pushes].
     #[arg(
         long,
         value_name = "USER",
@@ -154,7 +156,15 @@ pub(crate) struct Setup {
     #[arg(long, group = "alone", hide = true)]
     publish_revisions: bool,
 
-    /// The other end of --push.
+    /// The other end of the key for pushes: reads a signed request from standard input.
+    #[arg(long, group = "alone", hide = true)]
+    receive: bool,
+
+    /// Give the certificate and key on standard input to this broker, for the certbot hook.
+    #[arg(long, value_name = "BROKER", group = "alone", hide = true)]
+    send_certificate: Option<String>,
+
+    /// The other end of --push, with the operator's own login.
     #[arg(long, requires = "from", hide = true)]
     pub(crate) pushed: bool,
 
@@ -167,7 +177,7 @@ pub(crate) struct Setup {
     list_brokers: bool,
 
     /// Do nothing if this broker keeps its own certificate, for the certbot hook.
-    #[arg(long, requires = "certificate_only", hide = true)]
+    #[arg(long, requires = "hook", hide = true)]
     pub(crate) unless_own: bool,
 
     /// Print the broker's part of another program's plan, as JSON.
@@ -184,6 +194,8 @@ pub(crate) enum Action<'a> {
     CopyFrom(&'a str),
     Export,
     Push,
+    Receive,
+    SendCertificate(&'a str),
     AcceptHostKeys,
     ListBrokers,
     SignOn(&'a SignOnOptions),
@@ -207,7 +219,12 @@ impl Setup {
             Self {
                 plan: Some(part), ..
             } => Action::PrintPlan(*part),
+            Self {
+                send_certificate: Some(broker),
+                ..
+            } => Action::SendCertificate(broker),
             _ if self.push => Action::Push,
+            _ if self.receive => Action::Receive,
             _ if self.accept_host_keys => Action::AcceptHostKeys,
             _ if self.list_brokers => Action::ListBrokers,
             _ if self.export => Action::Export,
@@ -224,6 +241,40 @@ impl Setup {
         self.command
             .as_ref()
             .map_or(&self.run, |Command::SignOn(options)| &options.run)
+    }
+
+    pub(crate) fn push_options(&self) -> PushOptions {
+        PushOptions {
+            overwrite: self.overwrite,
+            allow_fewer_factors: self.allow_fewer_factors,
+            dry_run: self.run.dry_run,
+        }
+    }
+
+    /// Returns the options with which `--receive` installs files.
+    pub(crate) fn for_push(&self, push: PushOptions) -> Self {
+        Self {
+            pushed: true,
+            overwrite: push.overwrite,
+            allow_fewer_factors: push.allow_fewer_factors,
+            run: RunOptions {
+                dry_run: push.dry_run,
+                ..self.run.clone()
+            },
+            ..Self::default()
+        }
+    }
+
+    /// Returns the options with which `--receive` installs the certificate and key in a file.
+    pub(crate) fn for_certificate(&self, file: &Path, unless_own: bool) -> Self {
+        Self {
+            certificate: Some(file.into()),
+            key: Some(file.into()),
+            certificate_only: true,
+            unless_own,
+            run: self.run.clone(),
+            ..Self::default()
+        }
     }
 
     pub(crate) fn tuning(&self) -> Tuning {

@@ -18,11 +18,13 @@ use crate::facts::{ADDRESS_FILE, BROKER_SOCKET, configuration};
 use crate::history::HISTORY_FILE;
 use crate::host_keys::{HostKeyFacts, RECEIVED_KEYS, SHARING_MARKER};
 use crate::https::HttpsFiles;
+use crate::push_key::{PRIVATE_KEY, PUBLIC_KEY, PushKeyFacts};
 
 pub(crate) struct RetireFacts {
     units: Vec<&'static str>,
     https: HttpsFiles,
     host_keys: HostKeyFacts,
+    push_key: PushKeyFacts,
     /// The HTTPS key that the configuration names.
     key: Option<PathBuf>,
     /// Further files that exist.
@@ -59,6 +61,7 @@ impl RetireFacts {
                 Err(_) if !host.exists(SHARING_MARKER) => HostKeyFacts::default(),
                 read => read?,
             },
+            push_key: PushKeyFacts::read(host).await?,
             key: https.map(|https| https.key).filter(|key| host.exists(key)),
             files: [
                 SETTINGS_FILE,
@@ -66,6 +69,8 @@ impl RetireFacts {
                 ADDRESS_FILE,
                 HISTORY_FILE,
                 REVISIONS_FILE,
+                PRIVATE_KEY,
+                PUBLIC_KEY,
                 RECEIVED_KEYS,
                 SHARING_MARKER,
             ]
@@ -106,6 +111,10 @@ pub(crate) fn plan(facts: RetireFacts) -> Plan {
     }
     plan.append(facts.https.plan_removal(facts.key.as_deref()));
     plan.append(facts.host_keys.plan_restoring());
+    plan.append_optional(
+        Ok(facts.push_key.plan_removal()),
+        "The key for pushes stays authorized",
+    );
     for file in facts.files {
         let done = format!("Deleted {}\n", file.display());
         plan.apply([Change::Delete(file)], done);

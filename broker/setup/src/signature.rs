@@ -24,7 +24,7 @@ pub(crate) struct SignedLine<'a> {
 
 /// The other end is known to be no broker of the farm any more.
 #[derive(Debug)]
-pub(crate) struct RemovedBroker(String);
+pub(crate) struct RemovedBroker(pub(crate) String);
 
 /// The signature is missing, or its certificate can't be checked, for example because it has expired.
 #[derive(Debug)]
@@ -37,6 +37,10 @@ impl Signer {
             &directory,
             &Clock::system(),
         )?))
+    }
+
+    pub(crate) fn serial(&self) -> &str {
+        self.0.serial()
     }
 
     /// Returns the text and its signature, each on a line.

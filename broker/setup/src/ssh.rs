@@ -1,8 +1,10 @@
-//! Runs commands as root on other brokers, with the operator's own `ssh`. Their words need no quoting.
+//! Runs commands as root on other brokers, with `ssh` and the operator's settings for it. Their words need no quoting.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{Read, Write as _};
 use std::net::ToSocketAddrs as _;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -13,6 +15,21 @@ use provision::systemd::{self, RENEW_UNIT};
 use crate::bundle::{MAX_BYTES, ensure_only_root_writes};
 use crate::facts::configuration;
 use crate::output::warn;
+
+/// A login with one key, in place of the operator's own keys and known hosts. It never asks a question.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyLogin<'a> {
+    pub(crate) key: &'a Path,
+    /// None accepts any host.
+    pub(crate) known_hosts: Option<&'a Path>,
+}
+
+/// ssh, or the command on the other host, has failed.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) code: Option<i32>,
+    text: String,
+}
 
 /// Returns a destination for each other broker that the CA lists, by its name.
 pub(crate) async fn other_brokers(host: &Host) -> Result<BTreeMap<String, String>> {
@@ -56,55 +73,108 @@ pub(crate) fn user_in(destination: &str) -> Option<&str> {
 
 /// Returns the output of a command.
 pub(crate) fn run_on(destination: &str, command: &[&str]) -> Result<String> {
-    let mut child = start(destination, command, Stdio::null(), Stdio::piped())?;
+    let mut ssh = prepare(None, destination, command);
+    let mut child = start(ssh.stdin(Stdio::null()).stdout(Stdio::piped()))?;
     let output = child.stdout.take().map(read_limited);
     finish(child, destination, command)?;
     output.context("ssh has no output")?
 }
 
 /// Runs a command with this input. Its output goes to the operator.
-pub(crate) fn send_to(destination: &str, command: &[&str], input: &str) -> Result<()> {
-    let mut child = start(destination, command, Stdio::piped(), Stdio::inherit())?;
-    let sent = child
-        .stdin
-        .take()
-        .map(|mut pipe| pipe.write_all(input.as_bytes()));
+pub(crate) fn send_to(
+    login: Option<KeyLogin<'_>>,
+    destination: &str,
+    command: &[&str],
+    input: &str,
+) -> Result<()> {
+    let mut child = start(prepare(login, destination, command).stdin(Stdio::piped()))?;
+    let sent = write_input(&mut child, input);
     finish(child, destination, command)?;
-    sent.transpose()
-        .map(drop)
-        .context("ssh has not read its input")
+    sent
+}
+
+/// Returns the output of a command with a short input. Prints nothing: the error has the last line of its messages.
+pub(crate) fn ask(
+    login: KeyLogin<'_>,
+    destination: &str,
+    command: &[&str],
+    input: &str,
+) -> Result<String> {
+    let (reader, writer) = std::io::pipe().context("ssh can't be started")?;
+    let mut ssh = prepare(Some(login), destination, command);
+    ssh.stderr(writer.try_clone().context("ssh can't be started")?);
+    let mut child = start(ssh.stdin(Stdio::piped()).stdout(writer))?;
+    // Otherwise, the pipe would never end.
+    drop(ssh);
+    let sent = write_input(&mut child, input);
+    let output = read_limited(reader)?;
+    let code = child.wait().context("ssh failed")?.code();
+    if code != Some(0) {
+        let text = output.lines().next_back().unwrap_or_default().to_owned();
+        return Err(Failure { code, text }.into());
+    }
+    sent.map(|()| output)
 }
 
 #[expect(
     clippy::disallowed_methods,
     reason = "ssh needs the operator's agent, and waits for the operator's answers"
 )]
-fn start(destination: &str, command: &[&str], input: Stdio, output: Stdio) -> Result<Child> {
+fn prepare(login: Option<KeyLogin<'_>>, destination: &str, command: &[&str]) -> Command {
     let mut ssh = Command::new("ssh");
     ssh.args(["-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15"]);
+    if let Some(KeyLogin { key, known_hosts }) = login {
+        ssh.arg("-i").arg(key).args(["-l", "root"]);
+        let (file, is_strict) =
+            known_hosts.map_or((Path::new("/dev/null"), "no"), |it| (it, "yes"));
+        ssh.arg(format!("-oUserKnownHostsFile={}", file.display()));
+        ssh.arg(format!("-oStrictHostKeyChecking={is_strict}"));
+        ssh.args(KEY_LOGIN.map(|option| format!("-o{option}")));
+    }
     ssh.args(["-T", "--", destination]);
     if user_in(destination).is_some_and(|user| user != "root") {
         ssh.args(["sudo", "--non-interactive"]);
     }
-    ssh.args(command).stdin(input).stdout(output);
+    ssh.args(command);
+    ssh
+}
+
+fn start(ssh: &mut Command) -> Result<Child> {
     ssh.spawn()
         .context("ssh can't be started; install the OpenSSH client")
 }
 
+fn write_input(child: &mut Child, input: &str) -> Result<()> {
+    let mut pipe = child.stdin.take().context("ssh has no input")?;
+    pipe.write_all(input.as_bytes())
+        .context("ssh has not read its input")
+}
+
 fn finish(mut child: Child, destination: &str, command: &[&str]) -> Result<()> {
-    let status = child.wait().context("ssh failed")?;
-    let advice = match status.code() {
+    let code = child.wait().context("ssh failed")?.code();
+    let advice = match code {
+        Some(0) => return Ok(()),
         Some(SSH_ERROR) => ". If root can't log in there, see EXAMPLES in x2gobroker-setup(8)",
         Some(USAGE_ERROR) => ". If an option is unknown there, update that host",
         _ => "",
     };
-    ensure!(
-        status.success(),
-        "\"{}\" failed on {destination}{advice}",
-        command.join(" ")
-    );
-    Ok(())
+    let text = format!("\"{}\" failed on {destination}{advice}", command.join(" "));
+    Err(Failure { code, text }.into())
 }
+
+impl Failure {
+    pub(crate) fn is_of_login(&self) -> bool {
+        self.code == Some(SSH_ERROR)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for Failure {}
 
 pub(crate) fn read_limited(input: impl Read) -> Result<String> {
     let mut bytes = Vec::new();
@@ -115,6 +185,21 @@ pub(crate) fn read_limited(input: impl Read) -> Result<String> {
     Ok(String::from_utf8_lossy_owned(bytes))
 }
 
+/// Overrides the operator's settings that would give an unknown host anything, or accept another host key.
+const KEY_LOGIN: [&str; 12] = [
+    "BatchMode=yes",
+    "IdentitiesOnly=yes",
+    "IdentityAgent=none",
+    "PreferredAuthentications=publickey",
+    "ForwardAgent=no",
+    "ForwardX11=no",
+    "ClearAllForwardings=yes",
+    "ControlPath=none",
+    "GlobalKnownHostsFile=/dev/null",
+    "VerifyHostKeyDNS=no",
+    "UpdateHostKeys=no",
+    "LogLevel=ERROR",
+];
 const SSH_ERROR: i32 = 255;
 const USAGE_ERROR: i32 = 2;
 const NO_LIST: &str = "this host has no current list of brokers from the CA; check that it has joined a farm with a token, and \

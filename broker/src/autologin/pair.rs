@@ -59,6 +59,16 @@ impl KeyPair {
             private: Secret::new([BEGIN, &openssh, END].concat()),
         })
     }
+
+    /// Creates an ECDSA P-256 pair for OpenSSH's client, which accepts no other marker lines around the private key.
+    pub fn generate_for_openssh() -> Result<Self, PairError> {
+        let key = ecdsa_key()?;
+        let openssh = key.to_openssh(LineEnding::LF).or(Err(PairError))?;
+        Ok(Self {
+            public: public_key(key.public_key().key_data().clone())?,
+            private: Secret::new(openssh.to_string()),
+        })
+    }
 }
 
 /// Creates an ECDSA key on the curve P-256.

@@ -1,5 +1,8 @@
 //! What a broker can do to the others before and after it is removed from the farm.
 
+use std::fs;
+
+use tests::lab::WebCa;
 use tests::site::LoopbackSite;
 use tests::wait::{Progress, wait_until};
 
@@ -37,6 +40,60 @@ fn revoked_broker_changes_nothing_even_with_a_key_of_root() {
 }
 
 #[test]
+fn brokers_need_no_login_of_root_after_setup_and_lose_their_power_with_their_certificate() {
+    let site = LoopbackSite::create();
+    let hosts = three_brokers(&site);
+    let [first, second, third] = &hosts;
+    for host in &hosts {
+        host.run(&format!(
+            "echo HostKey /etc/ssh/key >>etc/ssh/sshd_config; ssh-keygen -q -t ed25519 -N '' -f etc/ssh/key
+            printf 'own key' >>{AUTHORIZED}; : >run/refuses-root"
+        ));
+    }
+    // The second and the third broker have never met.
+    for (host, key) in [(third, "name"), (first, "command"), (second, "icon")] {
+        host.run(&format!("echo {key}=New >>{PROFILES}; {PUSH}"));
+        for other in &hosts {
+            other.run(&format!("grep {key}=New {PROFILES}"));
+        }
+    }
+
+    let issued = WebCa::new("Web CA").unwrap().issue("desktops").unwrap();
+    fs::write(second.root.join("run/fullchain.pem"), &issued.certificate).unwrap();
+    fs::write(second.root.join("run/privkey.pem"), &issued.key).unwrap();
+    let hook = format!(
+        "sed \"s,^setup=,&$PWD,\" {}/../deploy/certbot/certbot-hook >run/hook; RENEWED_LINEAGE=run sh run/hook --all",
+        env!("CARGO_MANIFEST_DIR")
+    );
+    second.run(&hook);
+    for host in &hosts {
+        let installed = host.run("cat etc/x2go/broker/ssl/broker.key");
+        assert!(installed.contains(&issued.key));
+    }
+
+    // The second broker keeps what it gets, and passes that on.
+    second.run(": >run/requests");
+    first.run(&format!("{PUSH} --overwrite"));
+    let replay = "x2gobroker-setup --receive <../127.0.0.2/run/requests";
+    assert_refused(third, replay, "meant for another broker");
+    let unsigned = "sed 2d ../127.0.0.2/run/requests | x2gobroker-setup --receive";
+    assert_refused(second, unsigned, "has not proven");
+
+    revoke_second(first, &[first, third]);
+    second.run(&format!(
+        "rm ../*/run/refuses-root; echo quality=1 >>{PROFILES}"
+    ));
+    for command in [PUSH, &hook] {
+        let said = second.try_run(command).unwrap_err();
+        let refusal = format!("this broker {REMOVED}");
+        assert_eq!(said.matches(&refusal).count(), 2, "{said}");
+    }
+    first.run(&format!("! grep quality {PROFILES}"));
+    third.run("x2gobroker-retire");
+    assert_eq!(third.run(&format!("cat {AUTHORIZED}")), "own key");
+}
+
+#[test]
 fn key_that_a_broker_process_can_read_signs_no_push() {
     let site = LoopbackSite::create();
     let [first, second, _third] = &three_brokers(&site);
@@ -62,5 +119,6 @@ fn revoke_second(ca: &RootedHost, informed: &[&RootedHost]) -> String {
     said
 }
 
+const AUTHORIZED: &str = "root/.ssh/authorized_keys";
 const PROFILES: &str = "etc/x2go/broker/x2gobroker-sessionprofiles.conf";
 const REMOVED: &str = "was revoked, replaced or retired";

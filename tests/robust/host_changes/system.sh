@@ -85,9 +85,22 @@ sysusers() {
 
 # The hosts are folders beside this one, with the name or the address of a destination.
 ssh() {
-    while [ "$1" != -- ]; do shift; done
+    key=
+    while [ "$1" != -- ]; do
+        [ "$1" != -i ] || key=$2
+        shift
+    done
     [ ! -e "../$2/run/is-off" ] || exit 255
+    if [ -n "$key" ]; then
+        grep -qsFf "$key.pub" "../$2/root/.ssh/authorized_keys" || exit 255
+    else
+        [ ! -e "../$2/run/refuses-root" ] || exit 255
+    fi
     program=$(realpath "../$2")$3
+    if [ -e "../$2/run/requests" ]; then
+        tee "../$2/run/requests" | "$program" "$4"
+        exit
+    fi
     shift 3
     exec "$program" "$@"
 }
