@@ -1,5 +1,5 @@
 //! What a broker host lacks: certificates, the authservice, the PAM service and groups. The running replica
-//! checks it again and again, `x2gobroker check-config` once. Changes nothing.
+//! checks it again and again, `x2gobroker check-config` once. Changes only the notes on shared keys.
 
 pub(crate) mod browsers;
 pub(crate) mod clocks;
@@ -22,7 +22,7 @@ use gossip::SeedCheck;
 use nix::errno::Errno;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{AccessFlags, eaccess};
-use pki::{Role, SpareCa, certificate_problem};
+use pki::{Role, SharedKeys, SpareCa, certificate_problem};
 use proto::{Code, Problem};
 use runtime::distribution::Distribution;
 use runtime::files::{self, FileError};
@@ -31,7 +31,7 @@ use tokio::runtime::Handle;
 
 use crate::auth::pam::{Pam, PamError};
 use crate::config::load::{self, Origin};
-use crate::config::{Config, NamedBroker};
+use crate::config::{BROKER_FOLDER, Config, NamedBroker};
 use crate::farm::names::first_names;
 use crate::profiles::AgentQueryMode;
 use crate::scripts;
@@ -90,10 +90,10 @@ const CHECKS: [(&str, Check); 20] = [
     ("web client of xpra", web_client),
     ("key of the web certificate", public_https_key),
     ("exposure of the web key", |host| {
-        exposed_key(&host.config.http.https.as_ref()?.certificate)
+        exposed_key(host, &host.config.http.https.as_ref()?.certificate)
     }),
     ("exposure of the gateway's key", |host| {
-        exposed_key(&host.config.gateway.tls.as_ref()?.certificate)
+        exposed_key(host, &host.config.gateway.tls.as_ref()?.certificate)
     }),
     ("authservice", authservice),
     ("logo", logo),
@@ -155,6 +155,11 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
     let with_pam = host.clone();
     checks.add("refused logins", Schedule::URGENT, move || {
         refused_logins(&with_pam)
+    });
+    let config = host.config.clone();
+    checks.add("shared keys", Schedule::EACH_ROUND, move || {
+        note_shared_keys(&config);
+        Vec::new()
     });
     checks.add("units", Schedule::NORMAL, hidden_units);
     let state = host.config.mesh.state_directory.clone();
@@ -321,8 +326,27 @@ fn expiry(path: &Path, clock: &Clock) -> Result<Option<Problem>, FileError> {
     Ok(Some(problem.in_file(path)))
 }
 
-fn exposed_key(certificate: &Path) -> Option<Problem> {
+fn exposed_key(host: &Host, certificate: &Path) -> Option<Problem> {
     pki::exposed_key_problem(certificate, Path::new(pki::EXPOSED_KEYS))
+        .or_else(|| shared_keys(&host.config).problem(certificate))
+}
+
+fn shared_keys(config: &Config) -> SharedKeys<'_> {
+    SharedKeys {
+        identity: &config.mesh.identity,
+        state_directory: &config.mesh.state_directory,
+    }
+}
+
+/// Notes the keys that a copy between brokers carries.
+fn note_shared_keys(config: &Config) {
+    let https = config.http.https.iter().map(|https| &https.certificate);
+    let gateway = config.gateway.tls.iter();
+    let gateway = gateway.filter(|tls| tls.key.starts_with(BROKER_FOLDER));
+    for certificate in https.chain(gateway.map(|tls| &tls.certificate)) {
+        // Another check reports a disk that takes no files.
+        let _ = shared_keys(config).note(certificate);
+    }
 }
 
 fn public_https_key(host: &Host) -> Option<Problem> {

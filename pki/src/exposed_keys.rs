@@ -66,7 +66,7 @@ pub fn exposed_key_problem(certificate: &Path, list: &Path) -> Option<Problem> {
     Some(Problem::new(Code::WebKeyExposed, text).in_file(certificate))
 }
 
-fn digest_of_certified_key(certificate: &Path) -> Option<String> {
+pub(crate) fn digest_of_certified_key(certificate: &Path) -> Option<String> {
     let (_, facts) = read_chain(certificate).ok()?;
     Some(digest(&facts.key_info))
 }

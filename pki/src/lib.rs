@@ -41,7 +41,9 @@ mod name;
 pub mod renewal;
 mod renewal_schedule;
 mod revocation;
+mod root_keys;
 mod roster;
+mod shared_keys;
 mod signature;
 pub mod store;
 mod tls;
@@ -64,10 +66,12 @@ pub use identity::{
 pub use join_token::{JoinToken, TokenSyntaxError};
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
 pub use renewal_schedule::RENEWABLE_FOR;
+pub use root_keys::root_key_problems;
 pub use roster::{
     Departure, ListedBroker, departed_servers, listed_brokers, note_seen_brokers, removed_hosts,
     seen_brokers,
 };
+pub use shared_keys::SharedKeys;
 pub use signature::{
     SIGNATURE_BYTES, SignStatementError, Signers, TrustedLeaf, VerifyStatementError,
 };

@@ -364,6 +364,9 @@ codes! {
     /// A broker refuses clients in favour of another one, because it cannot check logins or lacks a second factor.
     ReplicaWithoutLogins = "replica-without-logins", Error, stops_logins: false,
         Always("on this host, see: x2gobrokerctl check-config");
+    /// A revoked host or a retired broker still has an SSH key with which it can log in as root.
+    RootKeyLeft = "root-key-left", Warning, stops_logins: false,
+        Always("delete this line");
     /// A hook script is missing or cannot be run.
     ScriptUnusable = "script-unusable", Error, stops_logins: false,
         Always("install it, or remove its name from x2gobroker.conf");
@@ -485,7 +488,7 @@ codes! {
     /// The file of the HTTPS certificate lacks its issuer, or has the chain of another certificate.
     WebChainIncomplete = "web-chain-incomplete", Warning, stops_logins: false,
         Always("append the certificate of that CA to the file; certbot's fullchain.pem has it");
-    /// A private key for HTTPS or the xpra gateway is, or was, in a certificate file that all users can read.
+    /// A private key for HTTPS or the xpra gateway is, or was, in a certificate file that all users can read, or on a revoked broker.
     WebKeyExposed = "web-key-exposed", Warning, stops_logins: false,
         Always("replace the key, get a certificate for the new key, and revoke the old certificate; see EXPOSED KEYS \
                 in x2gobroker-setup(8)");

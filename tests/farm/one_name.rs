@@ -154,12 +154,23 @@ fn check_key_for_pushes(first: &Booted<'_>, second: &Booted<'_>) {
 }
 
 fn check_revocation(first: &Booted<'_>, second: &Booted<'_>) {
+    shell(first, USE_HTTPS);
+    wait_for_text(first, "cat /var/lib/x2gobroker/shared-keys || :", "broker2");
     shell(first, "x2gobrokerctl revoke broker2");
     wait_for_text(first, "cat /etc/x2go/pki/auth/revoked || :", "* broker2");
     let push = format!("echo name=Revoked >>{PROFILES}; ! x2gobrokerctl push 2>&1");
     let said = shell(second, &push);
     assert!(said.contains("this broker was revoked"), "{said}");
     shell(first, &format!("! grep Revoked {PROFILES}"));
+    let left = "broker2 was revoked or retired, but can still log in as root";
+    wait_for_text(first, DOCTOR, left);
+    shell(first, "sed -i /root@broker2/d /root/.ssh/authorized_keys");
+    wait_until(|| Progress::when(!shell(first, DOCTOR).contains(left), String::new));
+
+    let exposed = "broker2 had the private key";
+    wait_for_text(first, DOCTOR, exposed);
+    shell(first, "rm /etc/x2go/broker/ssl/broker.*; x2gobroker-setup");
+    assert!(!shell(first, "x2gobrokerctl check-config 2>&1 || :").contains(exposed));
 }
 
 fn check_push(first: &Booted<'_>, second: &Booted<'_>) {
@@ -242,6 +253,8 @@ const SET_UP: &str = r"
     printf '[daemon]\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\n' >defaults.conf
     sed -i 's/^command=MATE/command=xterm\nrootless=false\nprint=false\nfstunnel=false/' x2gobroker-sessionprofiles.conf
     systemctl restart x2gobroker-daemon";
+
+const USE_HTTPS: &str = "rm /etc/x2go/broker/defaults.conf; x2gobroker-setup";
 
 /// From many addresses, so that the limits let them reach PAM.
 const WRONG_PASSWORDS: &str = r#"

@@ -213,6 +213,8 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "signature",
             "tls",
             "exposed_keys",
+            "shared_keys",
+            "root_keys",
             "ca",
             "join",
             "renewal",

@@ -455,6 +455,8 @@ impl Service {
         };
         let mut problems = self.refusals.problems().await;
         problems.extend(self.expiry());
+        // The broker can't read root's files.
+        problems.extend(pki::root_key_problems(&self.identity, Path::new("/")));
         let pam = &self.conversations.pam;
         problems.extend(pam.separator().err().map(|error| {
             Problem::new(

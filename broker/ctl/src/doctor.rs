@@ -110,6 +110,7 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
                 .map(|note| format!("note: {note}")),
         );
     }
+    problems.extend(pki::root_key_problems(&members.identity, host.root()));
     if is_broker && is_server && AgentAccount::of_this_host() == AgentAccount::Shared {
         notes.push(SHARED_ACCOUNT.to_owned());
     }

@@ -96,9 +96,10 @@ pub(crate) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
     for leaf in &revoked.leaves {
         text += &format!("Revoked {} {node}, serial {}\n", leaf.role, leaf.serial);
     }
-    if revoked.leaves.iter().any(|leaf| leaf.role == Role::Broker) {
+    // A promoted CA may not know the host's roles.
+    if revoked.leaves.is_empty() || revoked.leaves.iter().any(|leaf| leaf.role == Role::Broker) {
         text += &format!(
-            "If other brokers have the same SSH host keys as {node}, replace those keys; see x2gobroker-setup(8).\n\
+            "As a broker, {node} had these secrets. Replace those that you use, and run x2gobrokerctl push:\n{SHARED_SECRETS}\
              Warning: {}. If these have floating addresses, also correct keepalived.conf there.\n",
             root_login_advice(node.as_str())
         );
@@ -173,3 +174,14 @@ pub(crate) fn absent(members: &[IssuedLeaf]) -> String {
         })
         .collect()
 }
+
+/// The CA can't read the brokers' files, so it names all that they can share.
+const SHARED_SECRETS: &str = "  \
+    the HTTPS key; doctor warns until it is replaced, see EXPOSED KEYS in x2gobroker-setup(8)
+  the client secret for single sign-on, in /etc/x2go/broker/sign-on.toml
+  the preset AUTHID, in my-cookie or my-cookie-file
+  keys and passwords in session profiles, hook scripts, /etc/pam.d/x2gobroker and other files in /etc/x2go/broker
+  the SSH host keys, if brokers share them; see SSH HOST KEYS in x2gobroker-setup(8)
+  the secrets of second factors, and of its accounts in a directory
+Its pushes are refused, so the SSH key for pushes needs no replacement.
+";

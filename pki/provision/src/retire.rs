@@ -237,12 +237,12 @@ fn plan(facts: &RetireFacts) -> Result<Plan> {
     Ok(plan)
 }
 
-/// Brokers log in to each other as root, with keys that the admin has installed.
+/// For keys that the admin has installed. Setup's own key is of no use to a removed broker.
 #[must_use]
 pub fn root_login_advice(host: &str) -> String {
     format!(
-        "{host} may still log in as root to the other brokers and to the CA host. On each of these, remove its key from \
-         /root/.ssh/authorized_keys, and from any account that it has used with sudo"
+        "{host} may still log in as root wherever you have installed an SSH key of it. On the other brokers and the CA host, \
+         remove such a key from /root/.ssh/authorized_keys, and from any account with sudo"
     )
 }
 

@@ -44,7 +44,10 @@ fn host_keys_are_shared_only_on_request_and_come_back_at_retirement() {
         }
     }
     let said = first.run("x2gobroker-ca revoke 127.0.0.3");
-    for part in ["replace those keys", "127.0.0.3 may still log in as root"] {
+    for part in [
+        "SSH host keys, if brokers share them",
+        "127.0.0.3 may still log in as root",
+    ] {
         assert!(said.contains(part), "{said}");
     }
     second.run("x2gobroker-retire; ! grep -r secret- etc var");

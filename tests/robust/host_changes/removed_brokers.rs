@@ -15,7 +15,10 @@ fn revoked_broker_changes_nothing_even_with_a_key_of_root() {
     let site = LoopbackSite::create();
     let [first, second, third] = &three_brokers(&site);
     second.run(&format!("echo name=Before >>{PROFILES}; {PUSH}"));
-    revoke_second(first, &[first, third]);
+    let said = revoke_second(first, &[first, third]);
+    for secret in ["HTTPS key", "sign-on.toml", "my-cookie"] {
+        assert!(said.contains(secret), "{said}");
+    }
     second.run(&format!("echo command=After >>{PROFILES}"));
     let said = second.try_run(PUSH).unwrap_err();
     assert_eq!(said.matches(REMOVED).count(), 2, "{said}");
