@@ -90,7 +90,10 @@ fn further_broker_is_the_same_after_any_interruption() {
     check(&[without_agent], COPY);
     let other_port = "echo DAEMON_BIND_ADDRESS=[::]:1 >>etc/x2go/broker/defaults.conf; sed -i /8443/d etc/x2go/broker/defaults.conf
         $PWD/usr/bin/systemctl restart x2gobroker-daemon.service";
-    let printed = check(&[without_agent, COPY, other_port], COPY);
+    let printed = check(
+        &[without_agent, COPY, other_port],
+        &format!("{COPY} --overwrite"),
+    );
     assert!(printed.contains("Restarted x2gobroker-daemon"), "{printed}");
 }
 

@@ -117,7 +117,6 @@ pub(crate) async fn collect(host: &Host, run: &RunOptions) -> Result<Bundle> {
 fn current_history(host: &Host, bundle: &Bundle, own: &OwnSettings) -> Result<History> {
     let node = host.name()?;
     let mut history = History::read(host)?;
-    history.was_source = true;
     for removed in history
         .revisions()
         .into_keys()

@@ -49,7 +49,7 @@ struct CopyFacts {
 #[derive(Clone, Copy)]
 enum Protection {
     Refuse,
-    Warn,
+    Overwrite,
     /// No earlier copy tells what was changed here.
     Unknown,
 }
@@ -76,7 +76,7 @@ pub(crate) async fn install(options: &Setup, source: &str, mut bundle: Bundle) -
     history::publish(&options.run).await;
     copied?;
     if options.run.dry_run {
-        return check_complete(&facts, options);
+        return check_complete(&facts);
     }
     let config = &facts.config;
     if let Some(text) =
@@ -87,20 +87,21 @@ pub(crate) async fn install(options: &Setup, source: &str, mut bundle: Bundle) -
     if let Some(text) = sign_on::check_copy(host).await {
         warn(text);
     }
-    check_complete(&facts, options)?;
     if options.pushed {
+        check_complete(&facts)?;
         return serving::wait(host, &options.run).await;
     }
     if options.ssh_host_keys {
         announce_host_keys(&facts, &bundle, source)?;
     }
-    print_advice(host, &facts, &bundle, options).await
+    print_advice(host, &facts, &bundle, options).await?;
+    check_complete(&facts)
 }
 
-/// A push has missed a broker that needs a change by hand.
-fn check_complete(facts: &CopyFacts, options: &Setup) -> Result<()> {
+/// Fails if this broker needs a change by hand.
+fn check_complete(facts: &CopyFacts) -> Result<()> {
     let missed = &facts.files.missed;
-    ensure!(!options.pushed || missed.is_empty(), missed.join("; "));
+    ensure!(missed.is_empty(), missed.join("; "));
     Ok(())
 }
 
@@ -217,10 +218,10 @@ impl CopyFacts {
         let mut history = History::read(host)?;
         let protection = if history.is_empty() {
             Protection::Unknown
-        } else if !options.overwrite && (history.was_source || options.pushed) {
-            Protection::Refuse
+        } else if options.overwrite {
+            Protection::Overwrite
         } else {
-            Protection::Warn
+            Protection::Refuse
         };
         files.compare_history(host, bundle, &own, &either, &mut history)?;
         files
@@ -341,9 +342,9 @@ fn plan(facts: &CopyFacts, bundle: &Bundle, options: &Setup) -> Result<Plan> {
         plan.warn(text);
     }
     plan.append(plan_protection(facts, ends));
-    // A push does not spread a certificate that was probably installed by mistake.
+    // A copy does not spread a certificate that was probably installed by mistake.
     if matches!(files.replacement, Some(Replacement::LosesNames(_)))
-        && options.pushed
+        && (options.pushed || broker.is_in_farm())
         && !options.overwrite
     {
         let Ends { source, target } = ends;
@@ -422,7 +423,7 @@ fn plan_protection(facts: &CopyFacts, Ends { source, target }: Ends<'_>) -> Plan
             "nothing was changed on {target}, because this copy would undo changes that {source} lacks:{undone}\n\
              To keep them, run on {target}: x2gobrokerctl push. To undo them, add --overwrite"
         )),
-        Protection::Warn => plan.warn(format!("this copy undoes changes on {target} that {source} lacks:{undone}")),
+        Protection::Overwrite => plan.warn(format!("this copy undoes changes on {target} that {source} lacks:{undone}")),
         Protection::Unknown if facts.broker.is_in_farm() => {
             plan.warn("this broker has no record of an earlier copy, so this one may undo changes that were made here");
         }

@@ -20,7 +20,8 @@ use crate::permissions::Permissions;
 /// Empty before the first copy. Later versions read it.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct History {
-    pub(crate) was_source: bool,
+    /// Unused, but version 0.6.0 takes a file without it for damaged.
+    was_source: bool,
     files: BTreeMap<PathBuf, FileHistory>,
 }
 
@@ -248,7 +249,6 @@ mod tests {
     #[test]
     fn released_brokers_agree_and_each_can_push_an_edit() {
         let [first, second] = BROKERS.map(|broker| released(broker, ""));
-        assert!(first.was_source && second.was_source);
         assert_eq!(first.revisions().len(), 6);
         assert!(first.revisions() == second.revisions());
         for (source, target) in BROKERS.into_iter().zip([second, first]) {

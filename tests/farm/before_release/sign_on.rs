@@ -114,7 +114,7 @@ fn copy(first: &Booted<'_>, second: &Booted<'_>) {
         first,
         "umask 77; x2gobroker-setup --export --with-tokens >/lab/bundle",
     );
-    shell(second, "x2gobroker-setup --from - </lab/bundle");
+    shell(second, "x2gobroker-setup --from - --overwrite </lab/bundle");
 }
 
 #[track_caller]

@@ -26,11 +26,13 @@ fn certificate_for_other_names_needs_overwrite_and_only_a_renewal_leaves_no_back
         if is_renewal {
             first.run(PUSH);
         } else {
-            let said = first.try_run(PUSH).unwrap_err();
-            assert!(
-                said.contains(LOSES_NAMES) && said.contains("add --overwrite"),
-                "{said}"
-            );
+            for (host, command) in [(first, PUSH), (second, &copy_from(0))] {
+                let said = host.try_run(command).unwrap_err();
+                assert!(
+                    said.contains(LOSES_NAMES) && said.contains("add --overwrite"),
+                    "{said}"
+                );
+            }
             assert_eq!(second.run(KEY), old);
             first.run(&format!("{PUSH} --overwrite"));
         }

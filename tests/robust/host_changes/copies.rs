@@ -31,7 +31,6 @@ enum Outcome {
 /// Each edit adds a line that no other has, so the lines tell what a copy would undo.
 struct Farm {
     hosts: [RootedHost; 3],
-    was_source: [bool; 3],
     overwritten: [BTreeSet<String>; 3],
     seen: BTreeSet<(bool, Outcome)>,
 }
@@ -53,7 +52,6 @@ fn no_edit_is_lost_without_a_message_and_a_backup() {
         let site = LoopbackSite::create();
         let mut farm = Farm {
             hosts: three_brokers(&site),
-            was_source: [true, false, false],
             overwritten: Default::default(),
             seen,
         };
@@ -104,7 +102,7 @@ impl Farm {
                 Outcome::Missed
             } else if lost.is_empty() {
                 Outcome::Updated
-            } else if !transfer.overwrites && (is_push || self.was_source[index]) {
+            } else if !transfer.overwrites {
                 assert!(said.contains(&format!("nothing was changed on {}", NAMES[index])));
                 Outcome::Refused
             } else {
@@ -124,7 +122,6 @@ impl Farm {
             );
             self.seen.insert((is_push, outcome));
         }
-        self.was_source[source] |= is_push || transfer.off != source;
         assert_eq!(result.is_ok(), missed.is_empty());
         assert!(
             !is_push
@@ -209,11 +206,13 @@ fn refusal_tells_a_broker_that_is_ahead_from_a_conflict() {
     let site = LoopbackSite::create();
     let [first, second, _third] = &three_brokers(&site);
     second.run(&format!("echo acl-users-deny=bob >>{PROFILES}"));
-    let said = first.try_run(PUSH).unwrap_err();
-    assert!(
-        said.contains("run on 127.0.0.2: x2gobrokerctl push"),
-        "{said}"
-    );
+    for (host, command) in [(second, copy_from(0)), (first, PUSH.to_owned())] {
+        let said = host.try_run(&command).unwrap_err();
+        assert!(
+            said.contains("run on 127.0.0.2: x2gobrokerctl push"),
+            "{said}"
+        );
+    }
     first.run(&format!(
         "printf 'acl-users-deny=eve\nname=Secret\n' >>{PROFILES}"
     ));
@@ -286,7 +285,7 @@ fn copy_from_a_version_without_revisions_undoes_nothing_and_is_not_undone() {
             .unwrap_err()
             .contains("would undo")
     );
-    second.run(from_older);
+    second.run(&format!("{from_older} --overwrite"));
     for key in ["name", "command"] {
         third.run(&format!("echo {key}=Third >>{PROFILES}"));
         assert!(!second.run(from_older).contains("undo"));
@@ -311,7 +310,7 @@ fn push_brings_a_missed_renewal_and_fails_at_a_link_with_other_contents() {
         fs::write(path.with_extension("key"), &renewed.key).unwrap();
         // The third broker gets the first of these certificates.
         if host.root == second.root {
-            third.run(&copy_from(1));
+            third.run(&(copy_from(1) + " --overwrite"));
         }
     }
     second.run(&format!(
@@ -327,6 +326,8 @@ fn push_brings_a_missed_renewal_and_fails_at_a_link_with_other_contents() {
             "{said}"
         );
     }
+    let said = second.try_run(&copy_from(0)).unwrap_err();
+    assert!(said.contains("no copy replaces a link"), "{said}");
 }
 
 #[test]
