@@ -32,6 +32,12 @@ pub(crate) struct Bundle {
     /// The main configuration file among `files`.
     pub(crate) config_file: PathBuf,
     pub(crate) files: Vec<File>,
+    /// Files that were part of an earlier copy, and no longer exist. Empty up to version 0.6.0.
+    #[serde(default)]
+    pub(crate) removed: Vec<PathBuf>,
+    /// Asks the receiver of a push to print [`SAME_FILES`] if that is so.
+    #[serde(default)]
+    pub(crate) wants_confirmation: bool,
     /// The root certificates of the farm in PEM format; empty if the broker is in none.
     pub(crate) roots: String,
     /// The output of `x2gobroker-ca token`, by role.
@@ -115,6 +121,12 @@ impl Bundle {
         self.host.as_deref().unwrap_or("the other broker")
     }
 
+    /// Returns whether the source has this file, or has removed it.
+    pub(crate) fn covers(&self, path: &Path) -> bool {
+        let paths = self.files.iter().map(|file| &file.path);
+        paths.chain(&self.removed).any(|known| known == path)
+    }
+
     /// A missing file is like an empty one.
     pub(crate) fn content_of(&self, path: &Path) -> Result<Vec<u8>> {
         let file = self.files.iter().find(|file| file.path == path);
@@ -151,7 +163,8 @@ impl Bundle {
             (VERSION..=WITH_CLAIM_LOOKUP).contains(&bundle.version),
             "the other broker has a later version; update this one"
         );
-        for File { path, .. } in &bundle.files {
+        let paths = bundle.files.iter().map(|file| &file.path);
+        for path in paths.chain(&bundle.removed) {
             let is_plain =
                 path.is_absolute() && !path.components().any(|part| part == Component::ParentDir);
             ensure!(
@@ -213,6 +226,8 @@ pub(crate) fn ensure_only_root_writes(path: &Path) -> Result<()> {
     }
 }
 
+/// A line for the sender of a push, which does not show it.
+pub(crate) const SAME_FILES: &str = "x2gobroker-same-files";
 const VERSION: u32 = 1;
 /// Version 0.5.0 refuses such a bundle. Otherwise, it would install settings for sign-on that it can't read.
 const WITH_CLAIM_LOOKUP: u32 = 2;

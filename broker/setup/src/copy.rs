@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use broker::config::edit::{KeyDifference, Settings};
-use broker::config::{HttpsConfig, OwnSettings, PAM_FILE, pam_access_files};
+use broker::config::{
+    BROKER_FOLDER, HttpsConfig, OwnSettings, PAM_FILE, files_below, pam_access_files,
+};
 use provision::{Change, Content, FileFacts, Host, Owner};
 use runtime::Clock;
 use runtime::files::directory_of;
@@ -18,7 +20,10 @@ use crate::history::{History, Revision};
 /// The files that differ from the other broker's.
 pub(crate) struct Differences {
     files: Vec<Difference>,
-    /// Also has the files that are already equal.
+    removals: Vec<Removal>,
+    /// Files in the shared folder that the source lacks, and that stay.
+    pub(crate) own: Vec<PathBuf>,
+    /// Also has the files that are already equal, or missing on both hosts.
     copied: Vec<PathBuf>,
     /// Why a change of the source does not reach this broker, and what the operator has to do.
     pub(crate) missed: Vec<String>,
@@ -41,6 +46,13 @@ struct Difference {
     is_renewed: bool,
 }
 
+/// A file that the source has removed.
+struct Removal {
+    path: PathBuf,
+    old: FileFacts,
+    undoes: Option<Revision>,
+}
+
 /// The hosts at the ends of a copy, for messages.
 #[derive(Clone, Copy)]
 pub(crate) struct Ends<'a> {
@@ -52,6 +64,8 @@ impl Differences {
     pub(crate) fn read(host: &Host, bundle: &Bundle, own: &OwnSettings) -> Result<Self> {
         let mut found = Self {
             files: Vec::new(),
+            removals: Vec::new(),
+            own: Vec::new(),
             copied: Vec::new(),
             missed: Vec::new(),
             kept: Vec::new(),
@@ -121,7 +135,44 @@ impl Differences {
                 });
             }
         }
+        found.find_removals(host, bundle, own)?;
+        for path in files_below(&host.path(BROKER_FOLDER)) {
+            let path = host.name_of(&path?);
+            if !bundle.covers(&path) && !own.files.contains(&path) {
+                found.own.push(path);
+            }
+        }
         Ok(found)
+    }
+
+    fn find_removals(&mut self, host: &Host, bundle: &Bundle, own: &OwnSettings) -> Result<()> {
+        for path in &bundle.removed {
+            if own.files.contains(path) || bundle.files.iter().any(|file| file.path == *path) {
+                continue;
+            }
+            if let Some(old) = host.file(path)? {
+                let own_values = own.merge(path, Vec::new(), &old.content, &mut Vec::new())?;
+                if old.is_link
+                    || !own_values.is_empty()
+                    || (path == Path::new(PAM_FILE) && bundle.distribution != distribution())
+                {
+                    self.missed.push(format!(
+                        "{} was removed on {}, but is a link here, or has settings of this host; remove it yourself",
+                        path.display(),
+                        bundle.source_name()
+                    ));
+                    continue;
+                }
+                ensure_only_root_writes(nearest_folder(&host.path(path)))?;
+                self.removals.push(Removal {
+                    path: path.clone(),
+                    old,
+                    undoes: None,
+                });
+            }
+            self.copied.push(path.clone());
+        }
+        Ok(())
     }
 
     /// Finds the changes that the copy would undo, and makes `history` what it is afterwards. `own` has only what this
@@ -143,14 +194,16 @@ impl Differences {
                 .revisions
                 .as_ref()
                 .map(|all| all.get(path).map_or(&[][..], Vec::as_slice));
-            let digests = own.digests(path, self.new_content(path).or(old));
-            let changed = self
-                .files
-                .iter_mut()
-                .find(|file| file.path == *path && own.differs(path, old, &digests));
-            match changed {
-                Some(file) => {
-                    file.undoes = history.unknown_to_source(path, theirs).cloned();
+            let new = self.new_content(path).or(old);
+            let digests = own.digests(path, new.filter(|_| !self.removes(path)));
+            let is_changed = own.differs(path, old, &digests);
+            let replaced = self.files.iter_mut().filter(|_| is_changed);
+            let replaced = replaced.map(|file| (&file.path, &mut file.undoes));
+            let removed = self.removals.iter_mut();
+            let removed = removed.map(|file| (&file.path, &mut file.undoes));
+            match replaced.chain(removed).find(|(other, _)| *other == path) {
+                Some((_, undoes)) => {
+                    *undoes = history.unknown_to_source(path, theirs).cloned();
                     self.brings_news |= theirs.is_none_or(|it| history.lacks_last_of(path, it));
                 }
                 // A change was made and taken back here. A third broker may still have it.
@@ -168,14 +221,12 @@ impl Differences {
 
     /// Returns a line for each file in which the copy undoes a change.
     pub(crate) fn undone(&self) -> String {
-        let line = |file: &Difference| {
-            Some(format!(
-                "\n  {} has {}",
-                file.path.display(),
-                file.undoes.as_ref()?
-            ))
+        let line = |(path, undoes): (&PathBuf, &Option<Revision>)| {
+            Some(format!("\n  {} has {}", path.display(), undoes.as_ref()?))
         };
-        self.files.iter().filter_map(line).collect()
+        let replaced = self.files.iter().map(|file| (&file.path, &file.undoes));
+        let removed = self.removals.iter().map(|file| (&file.path, &file.undoes));
+        replaced.chain(removed).filter_map(line).collect()
     }
 
     /// Fails if an expired certificate would replace a valid one, whichever program uses it. The renewal of the certificate in
@@ -220,7 +271,11 @@ impl Differences {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.files.is_empty()
+        self.files.is_empty() && self.removals.is_empty()
+    }
+
+    fn removes(&self, path: &Path) -> bool {
+        self.removals.iter().any(|file| file.path == path)
     }
 
     /// Returns None for a file that stays as it is.
@@ -233,6 +288,7 @@ impl Differences {
     pub(crate) fn content_afterwards(&self, host: &Host, path: &Path) -> Result<Vec<u8>> {
         Ok(match self.new_content(path) {
             Some(content) => content.to_vec(),
+            None if self.removes(path) => Vec::new(),
             None => host
                 .file(path)?
                 .map(|file| file.content.to_vec())
@@ -241,7 +297,7 @@ impl Differences {
     }
 
     pub(crate) fn replaces_files(&self) -> bool {
-        self.files.iter().any(|file| file.old.is_some())
+        self.files.iter().any(|file| file.old.is_some()) || !self.removals.is_empty()
     }
 
     /// Lists the changes. The only values that it shows are those of `acl-` and `host` lines in the session profiles.
@@ -272,8 +328,15 @@ impl Differences {
             };
             text += &format!("Change in {}: {what}\n{lines}", path.display());
         }
-        if self.is_empty() {
+        for file in &self.removals {
+            text += &format!("Change in {}: removed\n", file.path.display());
+        }
+        if self.is_empty() && self.missed.is_empty() && self.own.is_empty() {
             text += "The files of this broker are up to date\n";
+        }
+        for path in &self.own {
+            let (path, source) = (path.display(), ends.source);
+            text += &format!("This broker keeps {path}, which {source} lacks\n");
         }
         text.extend(
             self.kept
@@ -283,7 +346,7 @@ impl Differences {
         text
     }
 
-    /// Saves the files that [`Self::changes`] replaces. An undone change stays for good, and so do keys and certificates,
+    /// Saves the files that [`Self::changes`] replaces. An undone change stays for good, and so do removed files, keys and certificates,
     /// unless they are renewed.
     pub(crate) fn backups(&self) -> Vec<Change> {
         let mut changes = Vec::new();
@@ -296,6 +359,9 @@ impl Differences {
             }
             changes.extend(backup::latest(&file.path, &old.content));
         }
+        for file in &self.removals {
+            changes.extend(backup::lasting(&file.path, &file.old.content));
+        }
         changes
     }
 
@@ -303,12 +369,15 @@ impl Differences {
         // New files first, since a running broker reads a changed one at once, which may name them.
         let (new, changed): (Vec<_>, Vec<_>) =
             self.files.iter().partition(|file| file.old.is_none());
-        new.into_iter().chain(changed).map(|file| Change::Write {
+        let writes = new.into_iter().chain(changed).map(|file| Change::Write {
             path: file.path.clone(),
             content: file.content.clone(),
             mode: file.mode,
             owner: Some(file.owner),
-        })
+        });
+        // Last, when no file names them any more.
+        let removals = self.removals.iter();
+        writes.chain(removals.map(|file| Change::Remove(file.path.clone())))
     }
 }
 

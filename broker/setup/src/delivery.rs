@@ -17,7 +17,7 @@ use tempfile::NamedTempFile;
 use crate::host_keys::HostKeyFacts;
 use crate::push_key::PRIVATE_KEY;
 use crate::signature::{RemovedBroker, SignedLine, Signer};
-use crate::ssh::{self, Failure, KeyLogin};
+use crate::ssh::{self, Failure, Files, KeyLogin};
 
 /// All that the key for pushes can bring. Brokers of other versions read it.
 #[derive(Serialize, Deserialize)]
@@ -124,7 +124,7 @@ impl<'a> Receiver<'a> {
     }
 
     /// What the receiver prints goes to the operator.
-    pub(crate) fn deliver(self, delivery: Delivery) -> Result<()> {
+    pub(crate) fn deliver(self, delivery: Delivery) -> Result<Files> {
         let request = Request::Deliver {
             recipient: self.serial,
             delivery,

@@ -97,7 +97,9 @@ pub(crate) async fn collect(host: &Host, run: &RunOptions) -> Result<Bundle> {
         None => proto::PamPolicy::default(),
     });
     let history = current_history(host, &bundle, &own_settings(host, &origin, &config))?;
-    bundle.revisions = Some(history.revisions());
+    let known = history.revisions();
+    bundle.removed = Vec::from_iter(known.keys().filter(|path| is_gone(host, path)).cloned());
+    bundle.revisions = Some(known);
     bundle.floating_addresses = Some(keepalived::read(host.root(), &config.own_parts))
         .filter(|state| state.is_running)
         .map(|state| state.addresses);
@@ -112,6 +114,12 @@ pub(crate) async fn collect(host: &Host, run: &RunOptions) -> Result<Bundle> {
     }
     history::publish(run).await;
     Ok(bundle)
+}
+
+/// A link that leads nowhere, or a file that can't be found for an error, was not removed.
+fn is_gone(host: &Host, path: &Path) -> bool {
+    let found = host.path(path).symlink_metadata();
+    found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 fn current_history(host: &Host, bundle: &Bundle, own: &OwnSettings) -> Result<History> {

@@ -46,6 +46,12 @@ impl FactorFacts {
         })
     }
 
+    /// Returns whether this broker asks for less than the other one after the copy.
+    pub(crate) fn lacks_any_of(&self, bundle: &Bundle) -> bool {
+        let theirs = bundle.pam.as_ref();
+        theirs.is_some_and(|theirs| !weaker_factors(&self.after_copy, &theirs.factors).is_empty())
+    }
+
     /// Fails if the copy would open a way into the farm that needs fewer factors. Returns warnings.
     pub(crate) fn check(
         &self,
@@ -107,7 +113,7 @@ pub(crate) fn default_policy(host: &Host) -> PamPolicy {
 pub(crate) fn add_separator(host: &Host, bundle: &mut Bundle) {
     let Some(policy) = &bundle.pam else { return };
     let path = Path::new(CODE_SEPARATOR_FILE);
-    let is_obsolete = host.exists(path) && !bundle.files.iter().any(|file| file.path == path);
+    let is_obsolete = host.exists(path) && !bundle.covers(path);
     if !policy.code_separator.is_empty() || is_obsolete {
         bundle.files.retain(|file| file.path != path);
         bundle

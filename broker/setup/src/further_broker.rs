@@ -14,7 +14,7 @@ use provision::{
 use runtime::printable;
 
 use crate::backup::PREVIOUS_FILES;
-use crate::bundle::Bundle;
+use crate::bundle::{Bundle, SAME_FILES};
 use crate::certified::Replacement;
 use crate::copy::{Differences, Ends};
 use crate::factors::{self, FactorFacts};
@@ -68,9 +68,14 @@ pub(crate) async fn run(options: &Setup, source: &str) -> Result<()> {
 pub(crate) async fn install(options: &Setup, source: &str, mut bundle: Bundle) -> Result<()> {
     let host = &options.run.host();
     let executor = Executor::new(PROGRAM, &options.run).await?;
+    let history = History::read(host)?;
+    // A file that no copy has seen here belongs to this broker.
+    bundle
+        .removed
+        .retain(|path| history.has_shared(path) || !host.exists(path));
     factors::add_separator(host, &mut bundle);
     sign_on::turn_off_unless_in(host, &mut bundle);
-    let facts = CopyFacts::read(host, &bundle, options).await?;
+    let facts = CopyFacts::read(host, &bundle, history, options).await?;
     let copied = executor.finish(plan(&facts, &bundle, options)?).await;
     // A later step can fail after the files have changed.
     history::publish(&options.run).await;
@@ -79,9 +84,9 @@ pub(crate) async fn install(options: &Setup, source: &str, mut bundle: Bundle) -
         return check_complete(&facts);
     }
     let config = &facts.config;
-    if let Some(text) =
-        factors::other_separator(&bundle, &host.path(&config.authservice_socket)).await
-    {
+    let other_separator =
+        factors::other_separator(&bundle, &host.path(&config.authservice_socket)).await;
+    if let Some(text) = other_separator {
         warn(text);
     }
     if let Some(text) = sign_on::check_copy(host).await {
@@ -89,7 +94,14 @@ pub(crate) async fn install(options: &Setup, source: &str, mut bundle: Bundle) -
     }
     if options.pushed {
         check_complete(&facts)?;
-        return serving::wait(host, &options.run).await;
+        serving::wait(host, &options.run).await?;
+        let is_same = facts.files.own.is_empty()
+            && other_separator.is_none()
+            && !facts.factors.lacks_any_of(&bundle);
+        if is_same && bundle.wants_confirmation {
+            print(&format!("{SAME_FILES}\n"))?;
+        }
+        return Ok(());
     }
     if options.ssh_host_keys {
         announce_host_keys(&facts, &bundle, source)?;
@@ -203,7 +215,12 @@ fn roles_to_join(broker: &BrokerFacts) -> impl Iterator<Item = JoinFacts> {
 }
 
 impl CopyFacts {
-    async fn read(host: &Host, bundle: &Bundle, options: &Setup) -> Result<Self> {
+    async fn read(
+        host: &Host,
+        bundle: &Bundle,
+        mut history: History,
+        options: &Setup,
+    ) -> Result<Self> {
         ensure!(
             bundle.fits_roots(&host.text(member_directory(Role::Broker).join(ROOTS))?),
             "this broker is in another farm than the other one; to leave it, stop its services, and remove /etc/x2go/pki"
@@ -215,7 +232,6 @@ impl CopyFacts {
         };
         let either = kept_by_either(own.clone(), &broker, bundle).context(KEEPS_FILES)?;
         let mut files = Differences::read(host, bundle, &either)?;
-        let mut history = History::read(host)?;
         let protection = if history.is_empty() {
             Protection::Unknown
         } else if options.overwrite {

@@ -55,6 +55,12 @@ impl History {
         self.files.is_empty()
     }
 
+    /// Returns whether this file existed at the last copy in either direction.
+    pub(crate) fn has_shared(&self, path: &Path) -> bool {
+        let file = self.files.get(path);
+        file.is_some_and(|file| !file.digests.is_empty())
+    }
+
     pub(crate) fn revisions(&self) -> BTreeMap<PathBuf, Revisions> {
         let files = self.files.iter();
         files

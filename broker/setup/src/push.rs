@@ -10,7 +10,7 @@ use crate::delivery::{Delivery, PushOptions, Receiver};
 use crate::options::Setup;
 use crate::output::PROGRAM;
 use crate::signature::{RemovedBroker, Signer};
-use crate::ssh::Failure;
+use crate::ssh::{Failure, Files};
 use crate::{export, push_key, serving, ssh};
 
 struct Push<'a> {
@@ -33,6 +33,7 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
     if !options.run.dry_run && !brokers.is_empty() {
         bundle.push_key = push_key::provide(&options.run).await;
     }
+    bundle.wants_confirmation = true;
     let push = Push {
         host,
         signer,
@@ -43,16 +44,20 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
         // First here, so that a change that stops a broker does not stop all.
         serving::wait(host, &options.run).await.context(UNCHANGED)?;
     }
-    let mut missed = Vec::new();
+    let (mut missed, mut differing) = (Vec::new(), Vec::new());
     for (node, destination) in &brokers {
         print(&format!("{node}:\n"))?;
         let sent = match options.ssh_user.as_deref() {
             None => push.send(node, destination),
             user => push.send_with_own_login(&ssh::as_user(user, destination)),
         };
-        if let Err(error) = sent {
-            note(PROGRAM, &format!("{error:#}"));
-            missed.push(node.as_str());
+        match sent {
+            Ok(Files::Same) => {}
+            Ok(Files::MayDiffer) => differing.push(node.as_str()),
+            Err(error) => {
+                note(PROGRAM, &format!("{error:#}"));
+                missed.push(node.as_str());
+            }
         }
     }
     ensure!(
@@ -63,6 +68,11 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
     match brokers.len() {
         0 => print("The CA lists no other broker\n"),
         _ if options.run.dry_run => Ok(()),
+        _ if !differing.is_empty() => print(&format!(
+            "The files were copied, but these brokers may still differ: {}. Remove the files that they keep, or push from \
+             there. A broker that names no difference above needs an update\n",
+            differing.join(", ")
+        )),
         n_others => print(&format!(
             "All {} brokers serve this configuration\n",
             n_others + 1
@@ -72,7 +82,7 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
 
 impl Push<'_> {
     /// Root's own login is for a broker that does not admit the key for pushes yet.
-    fn send(&self, node: &str, destination: &str) -> Result<()> {
+    fn send(&self, node: &str, destination: &str) -> Result<Files> {
         match Receiver::greet(self.host, &self.signer, node, destination) {
             Ok(receiver) => receiver.deliver(Delivery::Files {
                 bundle: self.bundle.clone(),
@@ -91,7 +101,7 @@ impl Push<'_> {
         }
     }
 
-    fn send_with_own_login(&self, destination: &str) -> Result<()> {
+    fn send_with_own_login(&self, destination: &str) -> Result<Files> {
         let mut command = vec![SETUP_PROGRAM, "--from", "-", "--pushed"];
         for (is_set, flag) in [
             (self.options.overwrite, "--overwrite"),
@@ -116,6 +126,7 @@ pub(crate) async fn send_certificate(host: &Host, broker: &str, options: &Setup)
     let unless_own = options.unless_own;
     Receiver::greet(host, &Signer::load(host)?, node, destination)?
         .deliver(Delivery::Certificate { pem, unless_own })
+        .map(drop)
 }
 
 const UNCHANGED: &str = "no other broker was changed";

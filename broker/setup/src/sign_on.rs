@@ -279,7 +279,7 @@ impl SignOnOptions {
 /// Copying keeps the files that the other broker lacks, but this broker must not go on trusting a provider alone.
 pub(crate) fn turn_off_unless_in(host: &Host, bundle: &mut Bundle) {
     let path = Path::new(SETTINGS_FILE);
-    if host.exists(path) && !bundle.files.iter().any(|file| file.path == path) {
+    if host.exists(path) && !bundle.covers(path) {
         bundle.files.push(File::public(path, TURNED_OFF));
     }
 }

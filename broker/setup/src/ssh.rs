@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::{Read, Write as _};
+use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::ToSocketAddrs as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use broker::cli::terminal::print;
 use pki::{CaOutage, Role, listed_brokers, member_directory};
 use provision::Host;
 use provision::systemd::{self, RENEW_UNIT};
 
-use crate::bundle::{MAX_BYTES, ensure_only_root_writes};
+use crate::bundle::{MAX_BYTES, SAME_FILES, ensure_only_root_writes};
 use crate::facts::configuration;
 use crate::output::warn;
 
@@ -22,6 +23,14 @@ pub(crate) struct KeyLogin<'a> {
     pub(crate) key: &'a Path,
     /// None accepts any host.
     pub(crate) known_hosts: Option<&'a Path>,
+}
+
+/// How another broker's files compare with these after a push.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Files {
+    Same,
+    /// It has named a difference, or has version 0.6.0, which removes no file.
+    MayDiffer,
 }
 
 /// ssh, or the command on the other host, has failed.
@@ -80,17 +89,28 @@ pub(crate) fn run_on(destination: &str, command: &[&str]) -> Result<String> {
     output.context("ssh has no output")?
 }
 
-/// Runs a command with this input. Its output goes to the operator.
+/// Runs a command with this input. Its output goes to the operator, except for the line that says how the files compare.
 pub(crate) fn send_to(
     login: Option<KeyLogin<'_>>,
     destination: &str,
     command: &[&str],
     input: &str,
-) -> Result<()> {
-    let mut child = start(prepare(login, destination, command).stdin(Stdio::piped()))?;
+) -> Result<Files> {
+    let mut ssh = prepare(login, destination, command);
+    let mut child = start(ssh.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
     let sent = write_input(&mut child, input);
+    let mut files = Files::MayDiffer;
+    let output = child.stdout.take().context("ssh has no output")?;
+    let lines = BufReader::new(output.take(MAX_BYTES as u64)).split(b'\n');
+    for line in lines.map_while(Result::ok) {
+        match &*String::from_utf8_lossy(&line) {
+            SAME_FILES => files = Files::Same,
+            // A closed terminal must not interrupt the other broker.
+            line => drop(print(&format!("{line}\n"))),
+        }
+    }
     finish(child, destination, command)?;
-    sent
+    sent.map(|()| files)
 }
 
 /// Returns the output of a command with a short input. Prints nothing: the error has the last line of its messages.

@@ -202,6 +202,49 @@ fn removal_is_a_change_too_and_a_broker_without_a_record_only_warns() {
 }
 
 #[test]
+fn push_removes_only_unchanged_files_of_a_copy_and_claims_no_agreement_while_others_stay() {
+    let site = LoopbackSite::create();
+    let [first, second, third] = &three_brokers(&site);
+    let agree = "All 3 brokers serve";
+    let [hook, separator] = ["hook", "code-separator"].map(|it| format!("etc/x2go/broker/{it}"));
+    let said = first.run(&format!("echo one >{hook}; echo + >{separator}; {PUSH}"));
+    assert!(
+        said.contains(agree) && !said.contains("same-files"),
+        "{said}"
+    );
+
+    // The third broker misses the removal, and can't undo it.
+    third.run(": >run/is-off");
+    first.run(&format!("rm {hook} {separator}; {PUSH} --dry-run || :"));
+    second.run(&format!("ls {hook}"));
+    first.try_run(PUSH).unwrap_err();
+    assert!(third.try_run(PUSH).unwrap_err().contains("would undo"));
+    third.run("rm run/is-off");
+    assert!(second.run(PUSH).contains(agree));
+    for host in [second, third] {
+        host.run(&format!(
+            "test ! -e {hook}; test ! -e {separator}; grep one var/lib/x2gobroker-setup/previous/{hook}.*"
+        ));
+    }
+
+    // No copy has brought this one, although it has the same name.
+    second.run(&format!("echo own >{hook}"));
+    let said = first.run(&format!("{PUSH} --overwrite"));
+    assert!(
+        said.contains("hook, which 127.0.0.1 lacks") && said.contains("differ: 127.0.0.2."),
+        "{said}"
+    );
+    assert!(!said.contains(agree) && second.run(PUSH).contains(agree));
+
+    second.run(&format!("echo edited >{hook}"));
+    let said = first.try_run(&format!("rm {hook}; {PUSH}")).unwrap_err();
+    assert!(said.contains("hook has a change"), "{said}");
+    second.run(&format!("grep edited {hook}"));
+    assert!(first.run(&format!("{PUSH} --overwrite")).contains(agree));
+    second.run(&format!("test ! -e {hook}"));
+}
+
+#[test]
 fn refusal_tells_a_broker_that_is_ahead_from_a_conflict() {
     let site = LoopbackSite::create();
     let [first, second, _third] = &three_brokers(&site);
