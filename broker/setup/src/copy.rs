@@ -15,7 +15,7 @@ use runtime::printable;
 use crate::backup;
 use crate::bundle::{Bundle, distribution, ensure_only_root_writes};
 use crate::certified::{Certified, Replacement};
-use crate::history::{History, Revision};
+use crate::history::{Form, History, Revision};
 
 /// The files that differ from the other broker's.
 pub(crate) struct Differences {
@@ -188,15 +188,22 @@ impl Differences {
         let node = host.name()?;
         for path in &self.copied {
             let old = host.file(path)?;
+            let form = old.as_ref().map(Form::from_file);
+            let written = self.files.iter().find(|file| file.path == *path);
+            let new_form = match written {
+                Some(file) => Some(Form::new(&file.content.0, file.mode, file.owner)),
+                None => form.clone().filter(|_| !self.removes(path)),
+            };
             let old = old.as_ref().map(|file| file.content.as_slice());
             history.note(node.as_str(), own, path, old);
+            history.note_form(node.as_str(), path, form.as_ref(), new_form.as_ref());
             let theirs = bundle
                 .revisions
                 .as_ref()
                 .map(|all| all.get(path).map_or(&[][..], Vec::as_slice));
             let new = self.new_content(path).or(old);
             let digests = own.digests(path, new.filter(|_| !self.removes(path)));
-            let is_changed = own.differs(path, old, &digests);
+            let is_changed = own.differs(path, old, &digests) || form != new_form;
             let replaced = self.files.iter_mut().filter(|_| is_changed);
             let replaced = replaced.map(|file| (&file.path, &mut file.undoes));
             let removed = self.removals.iter_mut();

@@ -12,7 +12,7 @@ use provision::{CA_PROGRAM, Executor, Host, Plan, RunOptions, TokenSource};
 
 use crate::bundle::Bundle;
 use crate::facts::{ROLES, configuration, origin, own_settings, stored_address};
-use crate::history::{self, History};
+use crate::history::{self, Form, History};
 use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::options::Setup;
 use crate::output::{PROGRAM, warn};
@@ -134,6 +134,8 @@ fn current_history(host: &Host, bundle: &Bundle, own: &OwnSettings) -> Result<Hi
     }
     for file in &bundle.files {
         history.note(node.as_str(), own, &file.path, Some(&file.content()?));
+        let form = host.file(&file.path)?.as_ref().map(Form::from_file);
+        history.note_form(node.as_str(), &file.path, form.as_ref(), None);
     }
     Ok(history)
 }

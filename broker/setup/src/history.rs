@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use broker::config::{Digest, OwnSettings, PublishedFile, PublishedRevisions, REVISIONS_FILE};
-use provision::{Change, Content, Executor, Host, Plan, RunOptions, STATE_DIRECTORY};
+use provision::{
+    Change, Content, Executor, FileFacts, Host, Owner, Plan, RunOptions, STATE_DIRECTORY,
+};
 use runtime::Clock;
 use runtime::files::{PRIVATE, directory_of};
 use serde::{Deserialize, Serialize};
@@ -29,7 +31,18 @@ pub(crate) struct History {
 struct FileHistory {
     /// Of the file on this host.
     digests: Vec<Digest>,
+    /// None if there is no file, and up to version 0.6.0.
+    form: Option<Form>,
     revisions: Revisions,
+}
+
+/// What an admin can change in a file without changing a setting.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Form {
+    /// The mode and the group ID on this host.
+    permissions: (u32, u32),
+    /// A digest.
+    comments: String,
 }
 
 /// The oldest one first.
@@ -81,6 +94,30 @@ impl History {
             file.add_revision(Some(host.to_owned()));
         }
         file.digests = own.digests(path, content);
+        file.form.take_if(|_| content.is_none());
+    }
+
+    /// Adds a revision if the form of a file was changed on this host, and a copy spreads or undoes that. `after_copy` is
+    /// None on the source, and for a removal.
+    pub(crate) fn note_form(
+        &mut self,
+        host: &str,
+        path: &Path,
+        now: Option<&Form>,
+        after_copy: Option<&Form>,
+    ) {
+        let file = self.files.entry(path.to_owned()).or_default();
+        if let Some((before, now)) = file.form.as_ref().zip(now) {
+            // A package update can make the same change on all brokers.
+            let has_other_permissions = before.permissions != now.permissions
+                && after_copy.is_none_or(|new| new.permissions != now.permissions);
+            let has_other_comments = before.comments != now.comments
+                && after_copy.is_none_or(|new| new.comments != now.comments);
+            if has_other_permissions || has_other_comments {
+                file.add_revision(Some(host.to_owned()));
+            }
+        }
+        file.form = after_copy.or(now).cloned();
     }
 
     /// Returns the last revision here, unless the source has it. Version 0.4.0 sends none, and is taken to have only its own.
@@ -193,6 +230,25 @@ fn plan_publication(host: &Host) -> Result<Plan> {
     };
     plan.apply([directory, file], "");
     Ok(plan)
+}
+
+impl Form {
+    pub(crate) fn new(content: &[u8], mode: u32, owner: Owner) -> Self {
+        let text = String::from_utf8_lossy(content);
+        let words = text.lines().flat_map(|line| {
+            let words = line.split_whitespace();
+            words.skip_while(|word| !word.starts_with(['#', ';']))
+        });
+        let comments = Vec::from_iter(words).join(" ");
+        Self {
+            permissions: (mode, owner.group),
+            comments: runtime::hex(&runtime::sha256::<16>(comments.as_bytes())),
+        }
+    }
+
+    pub(crate) fn from_file(file: &FileFacts) -> Self {
+        Self::new(&file.content, file.mode, file.owner)
+    }
 }
 
 impl FileHistory {

@@ -245,6 +245,26 @@ fn push_removes_only_unchanged_files_of_a_copy_and_claims_no_agreement_while_oth
 }
 
 #[test]
+fn comment_or_mode_is_a_change_unless_the_source_has_it_too() {
+    let site = LoopbackSite::create();
+    let [first, second, _third] = &three_brokers(&site);
+    for edit in [
+        format!("echo '# Ask bob first' >>{CONFIG}"),
+        format!("chmod 640 {PROFILES}"),
+    ] {
+        second.run(&edit);
+        let said = first.try_run(PUSH).unwrap_err();
+        assert!(said.contains("run on 127.0.0.2"), "{edit}: {said}");
+        second.run(PUSH);
+        first.run(PUSH);
+    }
+    second.run(&format!("chmod 600 {CONFIG}"));
+    first.run(&format!(
+        "chmod 600 {CONFIG}; printf '# New\n[new]\nkey = x\n' >>{CONFIG}; {PUSH}"
+    ));
+}
+
+#[test]
 fn refusal_tells_a_broker_that_is_ahead_from_a_conflict() {
     let site = LoopbackSite::create();
     let [first, second, _third] = &three_brokers(&site);
