@@ -400,7 +400,7 @@ impl Member {
                 known = revocations;
             }
             if let Some(roster) = roster.filter(|roster| stored_roster.as_ref() != Some(roster)) {
-                store_departed(&self.dir, &roster.departed)?;
+                store_departed(&self.dir, &roster)?;
                 store_newest_root(&self.dir, &roster.newest_root)?;
                 store_listed(&self.dir, &roster.brokers, &ca_address(&self.dir)?).await?;
                 stored_roster = Some(roster);

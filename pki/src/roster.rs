@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use proto::v1::BrokerHost;
+use proto::v1::{BrokerHost, Roster};
 use runtime::files::{self, FileError, PUBLIC};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -131,7 +131,8 @@ pub fn note_seen_brokers(directory: &Path, live: &[SocketAddr]) -> Result<(), Fi
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Departure {
     Left,
-    Revoked,
+    /// With its last address, if the CA knows that.
+    Revoked(Option<IpAddr>),
 }
 
 /// Returns the X2Go servers that have lately left the farm, and the revoked hosts. The CA tells only brokers.
@@ -144,9 +145,11 @@ pub fn departed_servers(identity: &Path) -> Result<BTreeMap<String, Departure>, 
     let list = Revocations::read(identity)?;
     let revoked = list.exclusions.of_whole_hosts();
     let revoked = BTreeSet::from_iter(revoked.map(|(node, _)| node.as_str()));
+    let addresses = files::read_optional(&identity.join(REVOKED_ADDRESSES))?;
+    let addresses = BTreeMap::from_iter(addresses.lines().filter_map(|line| line.split_once(' ')));
     let departure = |node| {
         if revoked.contains(node) {
-            Departure::Revoked
+            Departure::Revoked(addresses.get(node).and_then(|address| address.parse().ok()))
         } else {
             Departure::Left
         }
@@ -165,8 +168,14 @@ pub fn removed_hosts(identity: &Path) -> Result<BTreeSet<NodeName>, FileError> {
     Ok(removed)
 }
 
-pub(crate) fn store_departed(identity: &Path, servers: &[String]) -> Result<(), FileError> {
-    let text: String = servers.iter().map(|node| format!("{node}\n")).collect();
+pub(crate) fn store_departed(identity: &Path, roster: &Roster) -> Result<(), FileError> {
+    let addresses = roster.revoked_addresses.iter();
+    let addresses = addresses.map(|host| format!("{} {}\n", host.node, host.address));
+    replace(
+        &identity.join(REVOKED_ADDRESSES),
+        &String::from_iter(addresses),
+    )?;
+    let text = String::from_iter(roster.departed.iter().map(|node| format!("{node}\n")));
     replace(&identity.join(DEPARTED), &text)
 }
 
@@ -195,6 +204,8 @@ const LISTED: &str = "brokers";
 const SEEN: &str = "brokers-seen";
 /// A line with the name of each server.
 const DEPARTED: &str = "departed";
+/// A line `NAME ADDRESS` for each revoked server.
+const REVOKED_ADDRESSES: &str = "revoked-addresses";
 const NEWEST_ROOT: &str = "newest-root";
 /// The next revocation waits for these lookups.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -171,11 +171,14 @@ mod tests {
 
     #[test]
     fn profile_is_closed_if_all_its_hosts_are_revoked() {
-        let text = "[a]\nhost=s1,s2\n[b]\nhost=s2\n[c]\nhost=@all\n";
+        let text = "[a]\nhost=s1,s2\n[b]\nhost=s2\n[c]\nhost=@all\n[d]\nhost=192.0.2.9\n";
         let (profiles, _) = SessionProfiles::parse("profiles", text).unwrap();
         let view = view_with_revoked("s2");
         let closed = closed_profiles(profiles.iter(), AgentQueryMode::None, &view);
-        assert_eq!(Vec::from_iter(closed.map(|(_, it)| it.id.as_str())), ["b"]);
+        assert_eq!(
+            Vec::from_iter(closed.map(|(_, it)| it.id.as_str())),
+            ["b", "d"]
+        );
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //!
 //! The CA lists them, so this also works for a broker that was off when a server left.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -40,18 +41,23 @@ pub(crate) async fn forget(
     }
 }
 
-pub(crate) fn revoked_among(departed: &BTreeMap<String, Departure>) -> BTreeSet<NodeId> {
+/// Returns the revoked servers, each with its last address.
+pub(crate) fn revoked_among(
+    departed: &BTreeMap<String, Departure>,
+) -> BTreeMap<NodeId, Option<IpAddr>> {
     departed
         .iter()
-        .filter(|(_, departure)| **departure == Departure::Revoked)
-        .filter_map(|(name, _)| NodeId::parse(name).ok())
+        .filter_map(|(name, departure)| match departure {
+            Departure::Revoked(address) => Some((NodeId::parse(name).ok()?, *address)),
+            Departure::Left => None,
+        })
         .collect()
 }
 
 fn apply(feed: &FeedHandle, departed: &BTreeMap<String, Departure>) {
     let revoked = revoked_among(departed);
     // First, while the view still has the names of these servers.
-    if !feed.view().revoked().eq(&revoked) {
+    if !feed.view().revoked().eq(revoked.keys()) {
         feed.report(FarmEvent::Revoked(revoked));
     }
     for server in feed.view().nodes() {

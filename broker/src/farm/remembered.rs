@@ -6,8 +6,8 @@
 //! The file has a JSON object in each line, the first one with the version of the format, and the day on which another
 //! broker was last seen. Lines and fields of later versions are ignored.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,7 +89,10 @@ impl RememberedServers {
     }
 
     /// Returns the servers in the file that were seen within the last week, or are revoked.
-    pub(crate) fn servers(&self, revoked: &BTreeSet<NodeId>) -> Vec<RememberedServer> {
+    pub(crate) fn servers(
+        &self,
+        revoked: &BTreeMap<NodeId, Option<IpAddr>>,
+    ) -> Vec<RememberedServer> {
         let today = today(&self.clock);
         self.saved
             .iter()
@@ -101,7 +104,7 @@ impl RememberedServers {
                 is_stopped: line.stopped,
                 was_drained: line.drained,
             })
-            .filter(|it| it.silent_for < REMEMBERED_FOR || revoked.contains(&it.member.node))
+            .filter(|it| it.silent_for < REMEMBERED_FOR || revoked.contains_key(&it.member.node))
             .collect()
     }
 

@@ -162,6 +162,20 @@ impl Authority {
             .map(|(node, stamp)| (node, stamp.time()))
     }
 
+    /// Returns the last address of each X2Go server whose certificates are revoked. Leaves out an address that a member uses,
+    /// since that is of a router, or has a new owner.
+    pub(super) fn revoked_addresses(&self) -> BTreeMap<&NodeName, IpAddr> {
+        let in_use = BTreeSet::from_iter(self.usable().filter_map(|leaf| leaf.address));
+        let revoked = self
+            .leaves
+            .iter()
+            .filter(|leaf| leaf.role == Role::Agent && leaf.is_revoked);
+        let mut last =
+            BTreeMap::from_iter(revoked.filter_map(|leaf| Some((&leaf.node, leaf.address?))));
+        last.retain(|_, address| !address.is_loopback() && !in_use.contains(address));
+        last
+    }
+
     /// Returns the list for members, also with the revocations in lines that are not understood.
     pub(super) fn revocations(&self) -> Revocations {
         let mut serials = Vec::new();

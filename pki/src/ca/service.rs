@@ -11,7 +11,7 @@ use anyhow::{Context as _, ensure};
 use proto::v1::certificate_authority_server::CertificateAuthority;
 use proto::v1::{
     BrokerHost, CertificateRequest, IssuedCertificates, JoinRequest, LeaveRequest, LeaveResponse,
-    RenewRequest, RevocationList, Roster, WatchRevocationsRequest,
+    RenewRequest, RevocationList, RevokedAddress, Roster, WatchRevocationsRequest,
 };
 use rcgen::PublicKey;
 use runtime::{Clock, LogLimit, UnixTime, after, rfc3339};
@@ -213,7 +213,16 @@ impl CaService {
             .filter(is_announced)
             .map(|(node, _)| node.to_string())
             .collect();
+        let addresses = authority.revoked_addresses().into_iter();
+        let revoked_addresses = addresses
+            .filter(|(node, _)| revoked.contains_key(node) && departed.contains(node.as_str()))
+            .map(|(node, address)| RevokedAddress {
+                node: node.to_string(),
+                address: address.to_string(),
+            })
+            .collect();
         let next = Roster {
+            revoked_addresses,
             brokers: brokers(authority),
             newest_root: authority.cas.newest_root(),
             departed: departed.into_iter().collect(),
@@ -233,6 +242,7 @@ impl CaService {
             roster.brokers.retain(|broker| broker.node != own);
         } else {
             roster.departed.clear();
+            roster.revoked_addresses.clear();
             roster.newest_root.clear();
         }
         roster

@@ -1,6 +1,7 @@
 //! Events that change the view. Most come from the watch streams, in which agents report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,8 +58,8 @@ pub(crate) enum FarmEvent {
     Flush(oneshot::Sender<()>),
     /// An operator or the CA says that a server is gone.
     Forget(NodeId),
-    /// All servers that the CA lists as revoked.
-    Revoked(BTreeSet<NodeId>),
+    /// All servers that the CA lists as revoked, each with its last address.
+    Revoked(BTreeMap<NodeId, Option<IpAddr>>),
 }
 
 /// A user for whom a server has reserved a place.

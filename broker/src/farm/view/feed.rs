@@ -9,7 +9,8 @@
 //! logins (FarmEvent) ───▶┘
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,7 +146,11 @@ impl Feed {
     }
 
     /// Adds the servers that an earlier run of this broker has known.
-    pub(crate) fn restore(&mut self, servers: Vec<RememberedServer>, revoked: BTreeSet<NodeId>) {
+    pub(crate) fn restore(
+        &mut self,
+        servers: Vec<RememberedServer>,
+        revoked: BTreeMap<NodeId, Option<IpAddr>>,
+    ) {
         self.state.restore(servers, Instant::now());
         self.state.set_revoked(revoked);
         self.published

@@ -4,9 +4,9 @@
 //! Gossip says which servers there are, and their addresses. Servers that are down stay in the view, so that operators
 //! see them and the sessions that can't be reached.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::mem;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -217,12 +217,16 @@ impl FarmState {
     }
 
     /// Replaces the revoked servers. They keep their names after they have left the view.
-    pub(super) fn set_revoked(&mut self, servers: BTreeSet<NodeId>) {
+    pub(super) fn set_revoked(&mut self, servers: BTreeMap<NodeId, Option<IpAddr>>) {
         let view = &self.view;
-        let with_names = |node: NodeId| {
+        let with_names = |(node, address): (NodeId, Option<IpAddr>)| {
             let advertised = view.node(&node).map(|server| &server.member.advert.names);
             let names = view.revoked.names.get(&node).or(advertised).cloned();
-            (node, names.unwrap_or_default())
+            let mut names = names.unwrap_or_default();
+            // This broker may never have seen the server, or have forgotten it.
+            let address = address.filter(|address| !names.addresses.contains(address));
+            names.addresses.extend(address);
+            (node, names)
         };
         let names = BTreeMap::from_iter(servers.into_iter().map(with_names));
         let index = HostIndex::build(names.iter());

@@ -258,9 +258,9 @@ pub(crate) fn view_of(
     farm.view().clone()
 }
 
-/// Returns a view without servers, in which the CA lists this one as revoked.
+/// Returns a view without servers, in which the CA lists this one as revoked, with the address 192.0.2.9.
 pub(crate) fn view_with_revoked(name: &str) -> FarmView {
     let mut farm = empty_farm(Instant::now());
-    farm.set_revoked([node(name)].into());
+    farm.set_revoked([(node(name), Some([192, 0, 2, 9].into()))].into());
     farm.view().clone()
 }

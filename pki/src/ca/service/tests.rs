@@ -24,6 +24,7 @@ use crate::certificate::Issuance;
 use crate::certificate::create::{new_key, signing_request};
 use crate::identity::{IdentityPublisher, load_identity, load_renewable_identity};
 use crate::name::{FarmName, NodeName, Role};
+use crate::roster::{Departure, departed_servers, store_departed};
 use crate::signature::RENEWAL;
 use crate::store::REVOCATIONS;
 use crate::tls::PeerIdentity;
@@ -116,6 +117,27 @@ fn renew_absent(service: &CaService, request: &RenewRequest) -> Result<IssuedCer
     issued
         .map(|mut issued| issued.certificates.remove(0))
         .map_err(|error| format!("{error:#}"))
+}
+
+#[test]
+fn brokers_learn_the_address_of_a_revoked_server_unless_a_member_has_it() {
+    let (here, service, s1) = service();
+    let (dir, clock) = (&service.dir, &service.clock);
+    renew(&service, &s1, &s1.serial).unwrap();
+    revoke(dir, &s1.subject.node, false, clock).unwrap();
+    let as_told = || {
+        let authority = service.open().unwrap();
+        service.publish(&authority);
+        authority.revocations().write(here.path()).unwrap();
+        store_departed(here.path(), &service.roster.borrow()).unwrap();
+        departed_servers(here.path()).unwrap()["s1"]
+    };
+    assert_eq!(as_told(), Departure::Revoked(Some([192, 0, 2, 1].into())));
+    let request = IssueRequest::new(Role::Agent, NodeName::parse("s2").unwrap());
+    let s2 = issue(dir, &request, &here.path().join("s2"), clock).unwrap();
+    forget_marks(&service);
+    renew(&service, &s2, &s2.serial).unwrap();
+    assert_eq!(as_told(), Departure::Revoked(None));
 }
 
 #[test]
