@@ -68,6 +68,11 @@ fn check_purge(first: &Booted<'_>) {
         "install -D /dev/null /var/lib/x2gobroker-setup/shares-host-keys
         cp /etc/ssh/ssh_host_rsa_key /etc/ssh/ssh_host_rsa_key.before-x2gobroker",
     );
+    shell(
+        first,
+        "install -D /dev/null '/srv/own state/history'
+        printf '[mesh]\nstate-directory = \"/srv/own state\" # moved\n' >>/etc/x2go/x2gobroker.conf",
+    );
     // Without the programs, nothing orders the purges.
     let purge = "apt-get remove --yes 'x2gobroker*' && dpkg --purge x2gobroker-common && apt-get purge --yes 'x2gobroker*'";
     let said = shell(first, &logged(&format!("({purge})")));
@@ -81,6 +86,7 @@ fn check_purge(first: &Booted<'_>) {
         assert!(said.contains(&format!("{key}. Delete it")), "{said}");
     }
     assert_no_leak(first, "a purge");
+    assert_eq!(shell(first, "ls -A '/srv/own state'"), "");
     let changed = shell(
         first,
         "dpkg --verify x2goserver x2goserver-common x2goserver-x2goagent",
