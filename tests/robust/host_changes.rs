@@ -10,7 +10,9 @@ mod rooted_host;
 mod sshd;
 mod two_hosts;
 
-use rooted_host::assert_same;
+use std::fs;
+
+use rooted_host::{RootedHost, assert_same};
 use two_hosts::{COPY, JOIN, TwoHosts};
 
 /// Scripts that make different sites of a new host, each with a part of what its first join prints.
@@ -112,6 +114,20 @@ fn accounts_are_the_same_after_any_interruption() {
         &["x2gobroker-setup --separate-accounts"],
         "x2gobroker-setup --share-account",
     );
+}
+
+#[test]
+fn join_separates_the_accounts_with_the_second_role_in_either_order() {
+    let hosts = TwoHosts::prepare(&[]);
+    for (name, roles) in [("b1", ["broker", "agent"]), ("b2", ["agent", "broker"])] {
+        let host = RootedHost::create(&hosts.site, name);
+        let is_separated = roles.map(|role| {
+            let token = format!("x2gobroker-ca token --node {name} --address $CA --role {role}");
+            fs::write(host.root.join("run/token"), hosts.first.run(&token)).unwrap();
+            host.run(JOIN).contains("runs as the user x2gobroker-agent")
+        });
+        assert_eq!(is_separated, [false, true], "{roles:?}");
+    }
 }
 
 #[test]

@@ -76,7 +76,8 @@ impl BrokerFacts {
         );
         for (facts, token) in joins {
             let role = facts.role();
-            if role == Role::Agent {
+            // The facts of the join are older than the broker's certificate.
+            if role == Role::Agent && !self.is_in_farm() {
                 plan.include(Part::Broker(BrokerPart::AddAgent), OnFailure::Stop);
             }
             let on_refusal =

@@ -4,12 +4,12 @@ use anyhow::{Context as _, Result};
 use runtime::files::{self, PUBLIC};
 
 use crate::change::{Change, TokenSource};
-use crate::host::{AGENT_CONFIG, Host, Owner};
+use crate::host::{AGENT_CONFIG, AGENT_PROGRAM, Host, Owner, SETUP_PROGRAM};
 use crate::journal::Journal;
-use crate::plan::{AgentPart, OnFailure, Part, Plan, Transaction};
+use crate::plan::{AgentPart, BrokerPart, OnFailure, Part, Plan, Transaction};
 use crate::systemd::{self, units_for};
 use pki::ca::{member_directory, roles_of_host};
-use pki::store::LEAF_CERTIFICATE;
+use pki::store::{LEAF_CERTIFICATE, ROOTS};
 use pki::{NodeName, Role};
 
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +19,8 @@ pub struct JoinFacts {
     has_agent_config: bool,
     /// Whether this is the first join of an X2Go server, or completes it.
     is_new_server: bool,
+    /// Whether this join first makes the host both a broker and an X2Go server.
+    combines_roles: bool,
 }
 
 #[derive(Debug)]
@@ -46,7 +48,18 @@ impl JoinFacts {
         // This also counts a certificate that has expired, or is of another farm.
         let has_certificate =
             files::exists(&host.path(member_directory(role).join(LEAF_CERTIFICATE)))?;
+        let has_role = |role| host.exists(member_directory(role).join(LEAF_CERTIFICATE));
+        let has_other_role = match role {
+            Role::Agent => has_role(Role::Broker),
+            Role::Broker => has_role(Role::Agent),
+            _ => false,
+        };
         Ok(Self {
+            // On a host that has had both roles, the operator may have chosen the shared account.
+            combines_roles: has_other_role
+                && !host.exists(member_directory(role).join(ROOTS))
+                && host.exists(AGENT_PROGRAM)
+                && host.exists(SETUP_PROGRAM),
             role,
             has_systemd: systemd::is_booted(host),
             has_agent_config: host.path(AGENT_CONFIG).symlink_metadata().is_ok(),
@@ -67,6 +80,9 @@ pub fn plan_join(facts: JoinFacts, request: JoinRequest) -> Plan {
         ..
     } = facts;
     let mut plan = Plan::default();
+    if facts.combines_roles && facts.has_systemd {
+        plan.include(Part::Broker(BrokerPart::AddAgent), OnFailure::Stop);
+    }
     if is_new_server && facts.has_systemd {
         plan.apply([Change::begin(NEW_SERVER)], "");
     }

@@ -62,7 +62,7 @@ pub enum AgentPart {
 /// The value of `x2gobroker-setup --plan`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum BrokerPart {
-    /// The host becomes an X2Go server, too.
+    /// The host becomes both a broker and an X2Go server.
     AddAgent,
     Retire,
 }

@@ -12,7 +12,7 @@ use super::rooted_host::RootedHost;
 pub(super) struct TwoHosts {
     pub(super) first: RootedHost,
     pub(super) second: RootedHost,
-    site: LoopbackSite,
+    pub(super) site: LoopbackSite,
 }
 
 pub(super) const JOIN: &str = "<run/token x2gobroker-join -";
