@@ -275,6 +275,12 @@ fn cookie_of_operators_needs_tls_or_its_own_path() {
         let is_static = |link: &str| link.starts_with("style.css") || link.starts_with("live.js");
         assert!(outside.all(is_static), "{page}");
     }
+    let log_out = format!(
+        "curl -si -b /run/jar -X POST -H 'Sec-Fetch-Site: same-origin' 'localhost:7469{root}logout'"
+    );
+    let answer = site.script(BROKER, &log_out);
+    assert!(answer.contains(&format!("=; Path={root};")), "{answer}");
+    assert_eq!(get(root), "");
 }
 
 /// Starts a farm in which alice has an xpra session on s1.

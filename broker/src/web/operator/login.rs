@@ -26,11 +26,11 @@ use crate::web::common::{
 /// Passes requests of operators on, and sends all others to the login, also users who have left the
 /// group, or whose login has ended since.
 pub(super) async fn require(State(page): PageState, mut request: Request, next: Next) -> Response {
-    let operator = page
-        .token(request.headers())
-        .and_then(|token| page.sessions.find(token));
+    let operator = page.operator_of(request.headers());
+    // Only there does the form get the cookie of a login that is still valid.
+    let form = format!("{}/login", root_of(operator.as_ref()));
     let Some(operator) = page.with_current_role(operator).await else {
-        return Redirect::to("/login").into_response();
+        return Redirect::to(&form).into_response();
     };
     request.extensions_mut().insert(operator);
     next.run(request).await
@@ -105,19 +105,25 @@ pub(super) async fn socket(
     })
 }
 
-pub(super) async fn log_out(
-    State(page): PageState,
-    Extension(operator): Extension<Operator>,
-    headers: HeaderMap,
-) -> Response {
+/// Also ends a login that is refused at the moment.
+pub(super) async fn log_out(State(page): PageState, headers: HeaderMap) -> Response {
+    let operator = page.operator_of(&headers);
     if let Some(token) = page.token(&headers) {
         page.sessions.end(token);
     }
-    let expired = page.cookie("", &operator.root, &headers) + "; Max-Age=0";
+    let expired = page.cookie("", root_of(operator.as_ref()), &headers) + "; Max-Age=0";
     ([(header::SET_COOKIE, expired)], Redirect::to("/login")).into_response()
 }
 
+fn root_of(operator: Option<&Operator>) -> &str {
+    operator.map_or("", |operator| &operator.root)
+}
+
 impl Page {
+    fn operator_of(&self, headers: &HeaderMap) -> Option<Operator> {
+        self.sessions.find(self.token(headers)?)
+    }
+
     /// Returns None if the login has ended, or the user has left the groups.
     async fn with_current_role(&self, operator: Option<Operator>) -> Option<Operator> {
         let operator = operator?;
@@ -165,7 +171,7 @@ impl Page {
 
     /// Returns the user of a cookie whose login has not ended, even if it is refused at the moment.
     async fn logged_in_as(&self, headers: &HeaderMap) -> Option<BrokerUser> {
-        let operator = self.sessions.find(self.token(headers)?)?;
+        let operator = self.operator_of(headers)?;
         let gate = &self.sources.gate;
         let holds = gate.check_login(&operator.user, operator.client, operator.since);
         (holds.await != Err(WhyDenied::Ended)).then_some(operator.user)
