@@ -131,10 +131,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 #[cfg(test)]
 mod tests {
     use std::os::unix::net::UnixListener;
+    use std::time::Duration;
 
     use tokio::time::Instant;
 
-    use super::{Failure, RESTART_TIMEOUT, UNAVAILABLE, ask};
+    use super::{Failure, UNAVAILABLE, ask};
     use crate::cli::ssh::Options;
 
     #[test]
@@ -169,7 +170,7 @@ mod tests {
             let started = Instant::now();
             let Failure { message, exit_code } = ask(&socket, &request).unwrap_err();
             assert_eq!(exit_code, UNAVAILABLE, "{message}");
-            assert!(started.elapsed() < RESTART_TIMEOUT, "{socket:?}");
+            assert!(started.elapsed() < Duration::from_secs(10), "{socket:?}");
         }
         drop((waiting, listener));
     }
