@@ -73,7 +73,8 @@ impl SignOn {
 
     /// Says where a sign-on begins, and what keeps it from working. It never grants anything.
     pub(crate) async fn describe(&self) -> PamAnswer {
-        let (mut problem, mut skipped_rule) = (None, None);
+        let mut problem = None;
+        let mut skipped_rule = None;
         let checked = async {
             let settings = self.settings()?;
             skipped_rule = self.skipped_rule(&settings);

@@ -37,6 +37,7 @@ fn refusals(config: &Config, profiles: &SessionProfiles) -> Vec<String> {
         || profiles
             .iter()
             .any(|profile| profile.keys.wanted.unwrap_or(config.autologin.enabled));
+    let has_networks = profiles.iter().any(|profile| profile.acl.clients.is_some());
     let general = [
         (
             uses_pam,
@@ -47,11 +48,11 @@ fn refusals(config: &Config, profiles: &SessionProfiles) -> Vec<String> {
             "temporary keys for a password alone, on servers whose sshd asks for more",
         ),
         (
-            uses_pam || profiles.iter().any(|profile| profile.acl.clients.is_some()),
+            uses_pam || has_networks,
             "what only an address grants, to clients behind a proxy that is not in trusted-proxies",
         ),
         (
-            profiles.iter().any(|profile| profile.acl.clients.is_some()),
+            has_networks,
             "profiles for certain networks to clients over SSH, unless sshd runs pam_systemd and has UseDNS no",
         ),
         (

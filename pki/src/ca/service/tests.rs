@@ -122,7 +122,8 @@ fn renew_absent(service: &CaService, request: &RenewRequest) -> Result<IssuedCer
 #[test]
 fn brokers_learn_the_address_of_a_revoked_server_unless_a_member_has_it() {
     let (here, service, s1) = service();
-    let (dir, clock) = (&service.dir, &service.clock);
+    let dir = &service.dir;
+    let clock = &service.clock;
     renew(&service, &s1, &s1.serial).unwrap();
     revoke(dir, &s1.subject.node, false, clock).unwrap();
     let as_told = || {
