@@ -6,7 +6,7 @@ use tests::lab::{CLIENT_HOST, HostName, Lab, password};
 use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::user::User;
-use crate::browser_desktop::{PROFILES, up_with_settings, wait_until_typed};
+use crate::browser_desktop::{PROFILES, in_session, up_with_settings, wait_until_typed};
 use crate::mesh::{PROFILES_PATH, STATE, operate_farm};
 use crate::second_factor::at_sshd::{set_sshd, wait_for_ctl};
 use crate::site::{BROKER, CONFIG, LabSite};
@@ -65,8 +65,10 @@ fn provider_lets_only_ordinary_users_reach_their_desktops() {
     check_second_factor(site, user);
     check_group(site, user);
 
+    user.does("use_tab('desktop')");
     sign_on_anew(user, "desktop?profile=office");
     user.does("desktop()");
+    check_screen_lock(site, user);
     assert!(site.logged(BROKER, &["sign-on finished"]).is_empty());
     provider.kill().unwrap();
     wait_until(|| {
@@ -284,6 +286,23 @@ fn check_group(site: &LabSite, user: &User<'_>) {
         "groupadd desktops; usermod --append --groups desktops alice",
     );
     as_root(site, BROKER, &format!("{setup} --group desktops"));
+}
+
+/// The next person at the browser deletes our cookies, so that nothing asks the provider for a new login.
+fn check_screen_lock(site: &LabSite, user: &User<'_>) {
+    let locker = site.lab.shared().join("locker.py");
+    std::fs::write(locker, include_str!("week/locker.py")).unwrap();
+    user.does("see('Clipboard')");
+    in_session(site, "setsid --fork python3 /lab/locker.py >/dev/null 2>&1");
+    user.does("wait(lambda: 'Clipboard' not in text(), 'the lock')");
+    user.does(&format!(
+        "use_tab('next person'), visit('{PAGE}'), see('was locked'), browser.call(DELETE_COOKIES), visit('{PAGE}')"
+    ));
+    user.does("click('Log in with single sign-on'), see('log in at the sign-on service again')");
+    sign_on_anew(user, "");
+    user.does("see('Courses'), use_tab('desktop')");
+    in_session(site, "pkill -f locker.py");
+    user.does("see('Clipboard')");
 }
 
 fn check_leaving_the_group(site: &LabSite, user: &User<'_>) {

@@ -1,7 +1,7 @@
 //! The authorization code flow of OpenID Connect, from discovery to the user's name.
 
 use std::iter;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, anyhow, ensure};
 use base64::Engine as _;
@@ -39,6 +39,14 @@ struct Metadata {
     id_token_signing_alg_values_supported: Option<Vec<String>>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
     authorization_response_iss_parameter_supported: Option<bool>,
+    claims_supported: Option<Vec<String>>,
+}
+
+impl Metadata {
+    fn has_auth_time(&self) -> bool {
+        let mut claims = self.claims_supported.iter().flatten();
+        claims.any(|claim| claim == "auth_time")
+    }
 }
 
 #[derive(Deserialize)]
@@ -154,8 +162,20 @@ impl<'a> Provider<'a> {
             None => Ok(SignOnAnswer {
                 result: SignOnResult::Accepted.into(),
                 name,
+                login_age_seconds: self.login_age_seconds(&token),
                 ..SignOnAnswer::default()
             }),
+        }
+    }
+
+    /// Both times come from the provider's clock. Whoever sits at the browser can remove `max_age` from the request, so a
+    /// time that is left out must not count as new.
+    fn login_age_seconds(&self, token: &Claims) -> u64 {
+        let time = |claim| Duration::try_from_secs_f64(token.get(claim)?.as_f64()?).ok();
+        match time("iat").zip(time("auth_time")) {
+            Some((issued, logged_in)) => issued.saturating_sub(logged_in).as_secs(),
+            None if self.metadata.has_auth_time() => u64::MAX,
+            None => 0,
         }
     }
 
@@ -186,6 +206,9 @@ impl<'a> Provider<'a> {
         ];
         if !acr.is_empty() {
             fields.push(("acr_values", &acr));
+        }
+        if self.metadata.has_auth_time() {
+            fields.push(("max_age", MAX_AGE_SECONDS));
         }
         let endpoint = &self.metadata.authorization_endpoint;
         let separator = if endpoint.contains('?') { '&' } else { '?' };
@@ -313,5 +336,7 @@ fn clock_difference(headers: &HeaderMap) -> Option<u64> {
 }
 
 const CHOOSE_ALGORITHM: &str = "at the provider, choose RS256 or ES256";
+/// With `max_age`, an ID token must have `auth_time`. A year leaves the length of sessions to the provider.
+const MAX_AGE_SECONDS: &str = "31536000";
 /// More than are registered.
 const MAX_ALGORITHMS: usize = 50;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use proto::v1::{ProofBasis, SignOnAnswer, SignOnCallback, SignOnResult};
 use proto::{BrokerUser, PamVerdict};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::Authenticator;
 use super::attempt::Attempt;
+use super::authid::chain;
 use super::issue;
 use super::pam::PamError;
 use super::proof::{Credentials, Terms};
@@ -100,6 +101,7 @@ impl Authenticator {
             authids.first_draft(attempt).ok_or_else(no_authid)
         };
         let request = issue::request(&draft_for(None)?, ProofBasis::SignOn);
+        let waiting = Instant::now();
         let answer = self
             .parts
             .passwords
@@ -117,6 +119,18 @@ impl Authenticator {
             return Err(*found);
         }
         let user = BrokerUser::parse(&found.name).map_err(SignOnAnswer::unavailable)?;
+        let login_age = Duration::from_secs(found.login_age_seconds);
+        let login_age = login_age.saturating_add(waiting.elapsed());
+        // The lock is looked up by the user, because the person at the browser can delete its cookies.
+        let owner = chain::owner(Some(&user), client.or_unspecified());
+        let locked_for = self.parts.shared.tabs.time_since_last_lock(owner);
+        if locked_for.is_some_and(|time| time + AGE_PRECISION < login_age) {
+            let reason = "the ID token has no auth_time after the user's last screen lock";
+            return Err(SignOnAnswer {
+                name: found.name,
+                ..SignOnAnswer::refusal(SignOnResult::TooOld, reason)
+            });
+        }
         authids.accounts.accept(&user, client);
         // The ID of a login depends on its user, whom the first draft could not name.
         let authid = authids
@@ -166,5 +180,7 @@ fn unanswered(error: &PamError) -> SignOnAnswer {
     SignOnAnswer::unavailable(runtime::chain_text(error))
 }
 
+/// The times in an ID token are whole seconds.
+const AGE_PRECISION: Duration = Duration::from_secs(1);
 /// Each false callback costs a process and requests to the provider. This limits them to a few per second and address.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);

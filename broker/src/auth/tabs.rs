@@ -14,6 +14,8 @@ use proto::{MAX_SKEW, SessionId, v1};
 use runtime::{Clock, locked, milliseconds};
 use tokio::sync::broadcast;
 
+use super::authid::chain::{self, Owner};
+
 /// The tabs of all browsers.
 #[derive(Debug)]
 pub struct BrowserTabs {
@@ -116,6 +118,15 @@ impl BrowserTabs {
         tabs.any(|(key, tab)| {
             tab.is_open && (is_running(key) || tab.opened > self.ago(REPORT_TIME))
         }) || locked(&self.opening).contains_key(&login.browser)
+    }
+
+    /// Considers the locks in all browsers of a user, except those that were lifted in the same browser.
+    pub(super) fn time_since_last_lock(&self, owner: Owner) -> Option<Duration> {
+        let (first, last) = chain::ids_of(owner).into_inner();
+        let tabs = locked(&self.tabs);
+        let own = tabs.range((first, 0)..=(last, u64::MAX));
+        let time = own.filter_map(|(_, tab)| tab.lock.time()).max()?;
+        Some(Duration::from_millis(self.now().saturating_sub(time)))
     }
 
     pub(super) fn all(&self) -> Vec<v1::BrowserTab> {

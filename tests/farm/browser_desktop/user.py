@@ -75,6 +75,7 @@ PICTURE = "screenshot", "TakeScreenshot"
 NEW_TAB = "newWindow", "NewWindow"
 SWITCH = "switchToWindow", "SwitchToWindow"
 CLOSE = "close", "CloseWindow"
+DELETE_COOKIES = "deleteAllCookies", "DeleteAllCookies"
 
 
 def wait(probe, what, limit=LIMIT):

@@ -94,6 +94,7 @@ pub(super) async fn admit<F: Future<Output = Option<PamAnswer>>>(
         Some(PamVerdict::Granted) => SignOnAnswer {
             result: SignOnResult::Accepted.into(),
             name,
+            login_age_seconds: answer.login_age_seconds,
             ..SignOnAnswer::default()
         },
         // Debian's stack ends here, before any rules that the site has added.

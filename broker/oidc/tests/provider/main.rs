@@ -114,6 +114,30 @@ async fn valid_answers_name_the_user() {
 }
 
 #[tokio::test]
+async fn age_of_the_login_is_withheld_only_by_a_provider_that_lacks_it() {
+    for (is_listed, auth_time, expected) in [
+        (true, json!(400), 600),
+        (false, json!(400), 600),
+        (true, json!(1010), 0),
+        (true, json!(null), u64::MAX),
+        (true, json!("1000"), u64::MAX),
+        (false, json!(null), 0),
+    ] {
+        let provider = MockProvider::start().await;
+        let answer = run(&provider, |it| {
+            it.metadata["claims_supported"] = json!([if is_listed { "auth_time" } else { "sub" }]);
+            it.claims["iat"] = json!(1000);
+            it.claims["auth_time"] = auth_time;
+        })
+        .await;
+        assert!(answer.is_accepted(), "{answer:?}");
+        assert_eq!(answer.login_age_seconds, expected);
+        let start = run(&provider, |it| it.callback = None).await;
+        assert_eq!(start.authorization_url.contains("&max_age="), is_listed);
+    }
+}
+
+#[tokio::test]
 async fn code_works_once_and_keys_can_change_between_logins() {
     let provider = MockProvider::start().await;
     assert!(run(&provider, |_| {}).await.is_accepted());

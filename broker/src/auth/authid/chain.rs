@@ -8,6 +8,7 @@
 //! per user.
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use proto::BrokerUser;
 
@@ -39,6 +40,12 @@ pub fn owner(user: Option<&BrokerUser>, client: IpAddr) -> Owner {
         // No user name starts with a space.
         None => runtime::sha256(format!(" {client}").as_bytes()),
     }
+}
+
+/// Returns the IDs that the chains of an owner can have.
+pub fn ids_of(owner: Owner) -> RangeInclusive<u64> {
+    let id = |random| Chain { owner, random }.id();
+    id([0; 5])..=id([u8::MAX; 5])
 }
 
 /// Returns the first nonce of a new chain of this owner.

@@ -50,6 +50,23 @@ fn session(number: u32) -> SessionId {
 }
 
 #[test]
+fn last_lock_of_a_user_outlasts_its_tab_and_ends_with_the_unlock() {
+    let browser = Browser::new();
+    let since = |owner| browser.tabs.time_since_last_lock(owner);
+    let [first, second] = [1, 2].map(|number| browser.open(number, false).unwrap());
+    assert_eq!(since([0, 0, 0]), None);
+    first.set_locked(true);
+    drop(first);
+    browser.wait(60);
+    second.set_locked(true);
+    browser.wait(5);
+    assert_eq!(since([0, 0, 0]), Some(Duration::from_secs(5)));
+    assert_eq!(since([0, 0, 1]), None);
+    second.set_locked(false);
+    assert_eq!(since([0, 0, 0]), Some(Duration::from_secs(65)));
+}
+
+#[test]
 fn lock_leaves_a_login_only_its_open_tabs_until_the_unlock() {
     let browser = Browser::new();
     let [desktop, other, closed] = [1, 2, 3].map(|number| browser.open(number, false).unwrap());

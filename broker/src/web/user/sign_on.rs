@@ -239,6 +239,9 @@ impl UserPage {
                     "This site needs a stronger sign-on, such as one with a second factor. Try again."
                 )
             }
+            SignOnResult::TooOld => text!(
+                "Your screen was locked, so you have to log in at the sign-on service again. Try again. If it does not ask you, log out there first."
+            ),
             SignOnResult::NoName => {
                 text!(
                     "The sign-on service has sent no user name, or has not verified your mail address."
