@@ -31,16 +31,18 @@ use proto::operator::{
     CheckLoginRequest, CheckLoginResponse, CompareFilesRequest, CompareFilesResponse, ConfigState,
     EndLoginsRequest, EndLoginsResponse, EventsRequest, EventsResponse, ForgetRequest,
     ForgetResponse, HealthRequest, HealthResponse, SessionsRequest, SessionsResponse,
-    SimulateRequest, SimulateResponse, StatusRequest, StatusResponse,
+    SimulateRequest, SimulateResponse, StatusRequest, StatusResponse, StopWaitingRequest,
+    StopWaitingResponse,
 };
 use proto::{Problem, Readiness};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
 use crate::access::ended_logins::LoginEnds;
+use crate::farm::view::FarmView;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
@@ -75,6 +77,14 @@ impl OperatorService {
     fn check<T>(&self, request: &Request<T>, roles: &[Role]) -> Result<(), Status> {
         authorise(request, roles)?;
         check_started(&self.phase)
+    }
+
+    async fn wait_for_view(&self, is_changed: impl Fn(&FarmView) -> bool) -> Result<(), Status> {
+        let mut views = self.farm.feed.views();
+        match timeout(CHANGE_TIMEOUT, views.wait_for(|view| is_changed(view))).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Status::unavailable("this broker is busy; try again")),
+        }
     }
 }
 
@@ -265,19 +275,34 @@ impl Operator for OperatorService {
         }
         info!(%node, "an operator has removed a server that is down");
         feed.report(FarmEvent::Forget(node.clone()));
-        let mut views = feed.views();
-        let removed = views.wait_for(|view| view.node(node).is_none());
-        match timeout(FORGET_TIMEOUT, removed).await {
-            Ok(Ok(_)) => Ok(Response::new(ForgetResponse {
-                node: node.to_string(),
-            })),
-            _ => Err(Status::unavailable("this broker is busy; try again")),
-        }
+        self.wait_for_view(|view| view.node(node).is_none()).await?;
+        let node = node.to_string();
+        Ok(Response::new(ForgetResponse { node }))
+    }
+
+    async fn stop_waiting(
+        &self,
+        request: Request<StopWaitingRequest>,
+    ) -> Result<Response<StopWaitingResponse>, Status> {
+        self.check(&request, &[Role::Operator])?;
+        let feed = &self.farm.feed;
+        let view = feed.view();
+        let node = report::resolve(&view, &request.get_ref().server)?;
+        feed.report(FarmEvent::StopWaiting(node.clone()));
+        self.wait_for_view(|view| {
+            let server = view.node(node);
+            server.is_none_or(|server| server.waiting.has_ended(Instant::now()))
+        })
+        .await?;
+        info!(%node, "an operator has ended the wait for a server");
+        let text = "an operator has ended its users' wait".to_owned();
+        feed.history().server_changed(node, text);
+        Ok(Response::new(StopWaitingResponse {}))
     }
 }
 
 /// The view changes within milliseconds.
-const FORGET_TIMEOUT: Duration = Duration::from_secs(2);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl From<UnknownServer> for Status {
     fn from(error: UnknownServer) -> Self {

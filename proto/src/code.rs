@@ -479,6 +479,9 @@ codes! {
     /// The broker host has no account for the user. Only in `check-login`.
     UserUnknown = "user-unknown", Warning, stops_logins: false,
         General("check the user name, unless PAM or the web server has its own users");
+    /// Users are asked to try again, because the server with their desktop can't resume it.
+    UsersWait = "users-wait", Warning, stops_logins: false,
+        General("repair the server, or give them new desktops elsewhere with x2gobrokerctl stop-waiting");
     /// The certificate for HTTPS or the xpra gateway expires soon, or has expired.
     WebCertificateExpires = "web-certificate-expires", Error, stops_logins: false,
         Always("get a new one");

@@ -34,7 +34,6 @@ fn replica_resumes_a_desktop_through_another_one_and_names_the_broken_link() {
     let site = LabSite::up(Setup {
         brokers: 2,
         servers: 2,
-        settings: &[("global", "other-server-after", "never")],
         profiles: terminal_profiles!(
             "[farm]\nname=Farm\nhost=s1,s2\n[first]\nname=First\nhost=s1\n"
         ),

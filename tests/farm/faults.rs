@@ -62,8 +62,6 @@ pub(crate) fn run(schedule: &Schedule) {
             .as_deref()
             .map(|max| ("global", "max-sessions-per-user", max)),
     );
-    // The checker knows no end of the wait, and faults may follow each other closely.
-    settings.extend(has_people.then_some(("global", "other-server-after", "never")));
     let ca = WebCa::new("web").unwrap();
     let mut profiles = schedule.profiles(schedule.first_limit, |server| server.to_string());
     if has_people {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use tests::lab::{ClientRelease, Desktop, Login};
-use tests::wait::{Progress, wait_until};
+use tests::wait::{Progress, now, wait_until};
 
 use crate::site::{BROKER, LabSite, Setup};
 
@@ -12,7 +12,6 @@ use crate::site::{BROKER, LabSite, Setup};
 fn user_gets_the_same_desktop_while_its_host_lives_and_another_one_afterwards() {
     let mut site = LabSite::up(Setup {
         servers: 2,
-        settings: &[("global", "other-server-after", "never")],
         ..Setup::default()
     });
     let (desktop, session) = site.start_session(BROKER, "alice", "Farm");
@@ -41,6 +40,7 @@ fn user_gets_the_same_desktop_while_its_host_lives_and_another_one_afterwards() 
     drop(desktop);
 
     site.lab.cut_off(server).unwrap();
+    let cut = now();
     let answer = wait_until(|| {
         let call = site.caller.select(BROKER, "alice", "farm");
         let answer = call.server().unwrap().to_owned();
@@ -49,6 +49,7 @@ fn user_gets_the_same_desktop_while_its_host_lives_and_another_one_afterwards() 
         }
         Progress::Ready(answer)
     });
+    assert!(cut.elapsed().as_secs() >= 60, "{:?}", cut.elapsed());
     let mut others = site.lab.servers().into_iter();
     assert!(others.any(|other| other != server && other.to_string() == answer));
     let reported = site.logged(BROKER, &["second desktop", "is down"]);

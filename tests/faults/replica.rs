@@ -223,14 +223,10 @@ pub(crate) fn read_config(schedule: &Schedule) -> Config {
     };
     let max = schedule.max_of_user.unwrap_or(0);
     let offers_all = schedule.mix.as_ref().is_some_and(|mix| mix.offers_all);
-    // These runs are longer than the default, and the checker knows no end of the wait.
-    let patience = if schedule.people.is_some() {
-        "never"
-    } else {
-        "120"
-    };
+    let patience = schedule.other_server_after;
+    let patience = patience.map_or_else(String::new, |it| format!("other-server-after = {it}"));
     let text = format!(
-        "[global]\nother-server-after = {patience}\nmax-sessions-per-user = {max}\noffer-all-sessions = {offers_all}\n\
+        "[global]\n{patience}\nmax-sessions-per-user = {max}\noffer-all-sessions = {offers_all}\n\
          default-agent-query-mode = SSH\n[broker_inifile]\nenable = true\n"
     );
     std::fs::write(&origin.config_file, text).unwrap();

@@ -180,14 +180,48 @@ fn user_waits_for_a_server_that_cannot_resolve_the_account() {
                 farm.log_in_as(0, Profile::Farm).await.answer,
                 Answer::TryAgain
             );
+            pause(5).await;
+            assert!(farm.codes().contains(&Code::UsersWait));
         },
     );
 }
 
 #[test]
-fn wait_for_a_server_that_cannot_resolve_the_account_ends_after_two_minutes() {
+fn short_network_outage_doubles_no_desktop() {
+    let brokers = SHAPE.brokers();
+    let others = [brokers.clone(), vec![S2]].concat();
+    for cut in [
+        Fault::Cut(vec![S1], brokers.clone(), Packets::OneWay),
+        Fault::Cut(vec![S1], brokers, Packets::All),
+        Fault::Cut(vec![S1], others.clone(), Packets::All),
+        Fault::Cut(vec![S1, others[2]], others[..2].to_vec(), Packets::All),
+    ] {
+        let mut schedule = schedule(People::default(), &[(40, cut.clone())]);
+        let end = (Duration::from_secs(95), Step::End(cut));
+        schedule.steps.push(end);
+        play(&schedule, async |farm| {
+            farm.log_in_as(0, Profile::First).await;
+            sleep(Duration::from_secs(40) - farm.now()).await;
+            let mut answers = Vec::new();
+            while farm.now() < Duration::from_secs(100) {
+                answers.push(farm.log_in_as(0, Profile::Farm).await.answer);
+                answers.dedup();
+                pause(1).await;
+            }
+            assert!(
+                matches!(answers[..], [Answer::TryAgain, Answer::Resume(S1, _)]),
+                "{answers:?}"
+            );
+            pause(5).await;
+            assert!(!farm.codes().contains(&Code::UsersWait));
+        });
+    }
+}
+
+#[test]
+fn wait_for_a_server_that_cannot_resolve_the_account_ends_after_the_set_time() {
     let schedule = Schedule {
-        people: None,
+        other_server_after: Some(120),
         ..schedule(People::default(), &[(5, Fault::NoAccounts(S1))])
     };
     // The checker knows no end of the wait.
@@ -246,7 +280,7 @@ fn server_beyond_the_bound_resumes_its_users_and_is_reported() {
 }
 
 #[test]
-fn dead_server_delays_a_login_by_its_deadline_and_its_users_until_it_is_down() {
+fn dead_server_delays_a_login_by_its_deadline_and_its_users_by_a_minute() {
     for (round_trip, deadline) in [(0, 250), (280, 670)] {
         let people = People {
             far_server: Some((S1, Duration::from_millis(round_trip))),
@@ -264,15 +298,26 @@ fn dead_server_delays_a_login_by_its_deadline_and_its_users_until_it_is_down() {
                 }
                 slowest
             };
-            let (own, slowest) = tokio::join!(biased; farm.log_in_as(0, Profile::Farm), others);
+            let own = async {
+                for _ in 0..10 {
+                    let login = farm.log_in_as(0, Profile::Farm).await;
+                    if login.answer != Answer::TryAgain {
+                        return login;
+                    }
+                }
+                panic!("the user waits for ever");
+            };
+            let (own, slowest) = tokio::join!(biased; own, others);
             // The network sometimes takes 60 ms for a message.
             assert!(
                 slowest < Duration::from_millis(deadline + 130),
                 "{slowest:?}"
             );
             assert!(matches!(own.answer, Answer::New(_)), "{own:?}");
-            // Gossip takes six seconds.
-            assert!(own.ended < own.begun + Duration::from_secs(9), "{own:?}");
+            // Gossip and the stream's pings take up to ten seconds.
+            assert!((100..112).contains(&own.ended.as_secs()), "{own:?}");
+            pause(5).await;
+            assert!(!farm.codes().contains(&Code::UsersWait));
         });
     }
 }

@@ -118,10 +118,7 @@ fn sessions_stay_known_until_a_new_agent_has_read_the_database() {
 
 #[test]
 fn only_the_owner_of_a_desktop_is_told_to_wait_for_its_server() {
-    let (mut farm, _s1) = up(Plan {
-        broker: |config, _| config.set("global", "other-server-after", "never"),
-        ..TWO_SERVERS
-    });
+    let (mut farm, _s1) = up(TWO_SERVERS);
     lose_agent(&mut farm);
     for (user, profile) in [("bob", "farm"), ("alice", "second")] {
         let answer = farm.select(user, profile);
@@ -138,6 +135,54 @@ fn only_the_owner_of_a_desktop_is_told_to_wait_for_its_server() {
         explained.contains("s1 has the user's desktop"),
         "{explained}"
     );
+}
+
+#[test]
+fn doctor_names_waiting_users_and_one_command_releases_them_for_this_outage() {
+    const LIMIT: (&str, &str, &str) = ("global", "max-sessions-per-user", "1");
+    let (mut farm, s1) = up(Plan {
+        broker: |config, _| config.set(LIMIT.0, LIMIT.1, LIMIT.2),
+        ..TWO_SERVERS
+    });
+    let of_bob = s1.run("bob", 51).unwrap();
+    wait_until_listed(&farm, &of_bob, true);
+    let other = farm.start_replica("broker2", &[LIMIT]);
+    let select_there = |user| {
+        let mut client = HttpClient::new(other.http);
+        tests::plain::select_session(&mut client, user, "pw", "farm")
+    };
+    wait_until(|| Progress::retry(select_there("carol")));
+    lose_agent(&mut farm);
+    assert!(is_told_to_wait(&select_there("alice").unwrap()));
+    let wait_for_doctor = |farm: &SmallFarm, is_named: bool| {
+        wait_until(|| {
+            let problems = farm.doctor();
+            let has = problems.contains("s1: users wait for their desktops here: alice")
+                && problems.contains("x2gobrokerctl stop-waiting s1");
+            Progress::when(has == is_named, || problems)
+        });
+    };
+    wait_for_doctor(&farm, true);
+
+    let said = ctl(&farm, &["stop-waiting", "s1"]);
+    assert!(said.contains("broker2"), "{said}");
+    for answer in [select_there("alice").unwrap(), farm.select("alice", "farm")] {
+        assert!(is_on_s2(&answer), "{}", answer.text);
+    }
+    wait_for_doctor(&farm, false);
+    let explained = ctl(&farm, &["explain", "alice"]);
+    assert!(explained.contains("an operator has ended"), "{explained}");
+
+    farm.start_agent("s1");
+    wait_until(|| {
+        let status = ctl(&farm, &["status"]);
+        let is_back = status
+            .lines()
+            .any(|line| line.split_whitespace().take(2).eq(["s1", "ready"]));
+        Progress::when(is_back, || status)
+    });
+    farm.agents.last_mut().unwrap().kill().unwrap();
+    assert!(is_told_to_wait(&farm.select("bob", "farm")));
 }
 
 #[test]
@@ -242,13 +287,9 @@ fn user_with_a_second_desktop_is_offered_both_and_named_by_doctor() {
 
 #[test]
 fn new_replica_learns_from_another_one_of_a_session_whose_agent_is_dead() {
-    let plan = Plan {
-        broker: |config, _| config.set("global", "other-server-after", "never"),
-        ..TWO_SERVERS
-    };
-    let (mut farm, _s1) = up(plan);
+    let (mut farm, _s1) = up(TWO_SERVERS);
     lose_agent(&mut farm);
-    let other = farm.start_replica("broker2", &[("global", "other-server-after", "never")]);
+    let other = farm.start_replica("broker2", &[]);
     // On a busy machine, the replica can start before it knows any server. No answer may name another one.
     wait_until(|| {
         let mut client = HttpClient::new(other.http);

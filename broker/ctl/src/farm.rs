@@ -18,7 +18,7 @@ use pki::{IdentityWatch, note_seen_brokers, seen_brokers};
 use proto::operator::operator_client::OperatorClient;
 use proto::operator::{
     EventsRequest, ForgetRequest, ProfileCapacity, Replica, Server, Session, SessionsRequest,
-    StatusRequest, StatusResponse,
+    StatusRequest, StatusResponse, StopWaitingRequest,
 };
 use proto::{LabelCondition, LabelError, Problem};
 use serde::Serialize;
@@ -228,15 +228,31 @@ impl Replicas {
 
     /// Removes a server that is down from the lists of all replicas. Returns the names of these.
     pub(crate) async fn forget(&self, server: &str) -> Result<Vec<String>> {
+        self.tell_all(server, async |mut replica, server| {
+            replica.forget(ForgetRequest { server }).await
+        })
+        .await
+    }
+
+    /// Ends the wait of a server's users at all replicas. Returns the names of these.
+    pub(crate) async fn stop_waiting(&self, server: &str) -> Result<Vec<String>> {
+        self.tell_all(server, async |mut replica, server| {
+            replica.stop_waiting(StopWaitingRequest { server }).await
+        })
+        .await
+    }
+
+    async fn tell_all<T>(
+        &self,
+        server: &str,
+        call: impl AsyncFn(Client, String) -> Result<Response<T>, Status>,
+    ) -> Result<Vec<String>> {
         let known = self.status(&Selection::default()).await?;
         let mut done = Vec::new();
         let mut failures = Vec::new();
         for Replica { node, address, .. } in known.replicas.into_iter().filter(|one| one.live) {
-            let request = ForgetRequest {
-                server: server.to_owned(),
-            };
-            let mut replica = self.clients.at(address.parse()?);
-            match timeout(ANSWER_TIMEOUT, replica.forget(request)).await {
+            let replica = self.clients.at(address.parse()?);
+            match timeout(ANSWER_TIMEOUT, call(replica, server.to_owned())).await {
                 Ok(Ok(_)) => done.push(node),
                 // It may have been restarted since the server went down.
                 Ok(Err(status)) if status.code() == Code::NotFound => {}

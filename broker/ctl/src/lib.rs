@@ -131,6 +131,19 @@ enum Command {
     Drain(drain::Options),
     /// Accept new sessions on the selected servers again.
     Undrain(Selection),
+    /// Give users new desktops elsewhere, instead of letting them wait for a server.
+    ///
+    /// Users whose desktop is on a server that can't resume it are asked to try again, for as long
+    /// as its host is alive. `doctor` names them. After this command, they get a second desktop,
+    /// and the first no longer counts for max-sessions-per-user. With shared home directories, two
+    /// desktops can corrupt a user's settings, so repair the server instead if you can.
+    ///
+    /// The command holds until the server works again, and for at most a day. A broker forgets it
+    /// when it restarts.
+    StopWaiting {
+        /// Name or address of the server.
+        server: String,
+    },
     /// Remove a retired server from all running brokers.
     ///
     /// The server no longer appears in `status`, `doctor`, metrics or alerts, although `doctor`
@@ -297,6 +310,14 @@ impl Ctl {
             Command::Undrain(servers) => {
                 let agents = members.agents(identity, servers).await?;
                 ask_all(json, agents, |agent| drain::set(agent, None)).await
+            }
+            Command::StopWaiting { server } => {
+                let replicas = members.replicas(identity)?.stop_waiting(server).await?;
+                let told = json!({"server": server, "replicas": replicas});
+                render(json, &told, |_| {
+                    let replicas = replicas.join(", ");
+                    format!("users no longer wait for {server} at {replicas}\n")
+                })
             }
             Command::Forget { server } => {
                 let replicas = members.replicas(identity)?.forget(server).await?;

@@ -1,17 +1,18 @@
-//! Sessions that the broker should have prevented: second desktops, and more than a limit allows.
+//! Sessions that the broker should have prevented: second desktops, and more than a limit allows. Also the users
+//! who wait instead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::{Code, NodeId, Problem, Session};
+use proto::{Code, NodeId, Problem, Session, Username};
 use tokio::time::Instant;
 
 use crate::farm::names::first_names;
-use crate::farm::view::FarmView;
+use crate::farm::view::{FarmView, NodeView};
 use crate::live_config::Settings;
 use crate::profiles::SessionProfiles;
 
-/// Returns a warning for each server with second desktops, and for each exceeded limit. `now` is since 1970.
+/// Returns a warning for each server with second desktops or waiting users, and for each exceeded limit. `now` is since 1970.
 pub fn unwanted(settings: &Settings, view: &FarmView, now: Duration) -> Vec<Problem> {
     let Some(backend) = settings.backend("inifile") else {
         return Vec::new();
@@ -43,7 +44,25 @@ pub fn unwanted(settings: &Settings, view: &FarmView, now: Duration) -> Vec<Prob
         )
         .on_host(node.as_str())
     }));
+    let patience = backend.accounts.other_server_after;
+    problems.extend(view.nodes().filter_map(|it| waiting(view, it, patience)));
     problems
+}
+
+fn waiting(view: &FarmView, server: &NodeView, patience: Duration) -> Option<Problem> {
+    let users = view.waiting_users(server, patience, Instant::now());
+    let users = Vec::from_iter(users.map(Username::as_str));
+    (!users.is_empty()).then(|| {
+        let node = &server.node;
+        let users = first_names(users.into_iter());
+        let remedy = format!(
+            "repair this server, or give them new desktops elsewhere with: x2gobrokerctl stop-waiting {node}"
+        );
+        let text = format!("users wait for their desktops here: {users}");
+        Problem::new(Code::UsersWait, text)
+            .with_remedy(remedy)
+            .on_host(node.as_str())
+    })
 }
 
 fn full_profiles(profiles: &SessionProfiles, view: &FarmView) -> Vec<Problem> {

@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn other_server_is_given_after_seconds_or_never() {
         let file = |value| format!("[global]\nother-server-after = {value}\n");
-        assert_eq!(parse("").0.accounts.other_server_after.as_secs(), 120);
+        assert_eq!(parse("").0.accounts.other_server_after.as_secs(), u64::MAX);
         for (value, seconds) in [("0", 0), ("45", 45), ("2m", 120), ("Never", u64::MAX)] {
             let accounts = parse(&file(value)).0.accounts;
             assert_eq!(accounts.other_server_after.as_secs(), seconds);

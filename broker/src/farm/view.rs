@@ -7,6 +7,7 @@
 //! Each agent reports the sessions and the load of its server in a watch stream. Of each server, [`Reachability`] says
 //! whether it is there, and [`Occupancy`] which of its slots are taken.
 
+mod awaited;
 mod event;
 pub mod feed;
 mod follower;
@@ -22,6 +23,7 @@ pub(super) mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
 mod user_index;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::SocketAddr;
@@ -53,6 +55,7 @@ pub(crate) use refused_users::UserFault;
 pub use response_time::ResponseTime;
 pub(crate) use response_time::Timing;
 use user_index::UserIndex;
+pub use waiting::Waiting;
 
 /// One server of the mesh, as known to this broker.
 #[derive(Clone, Debug)]
@@ -70,6 +73,8 @@ pub struct NodeView {
     pub response_time: ResponseTime,
     /// The users whom its agent refuses because of a fault.
     pub refused_users: RefusedUsers,
+    /// The users who wait for it.
+    pub waiting: Waiting,
     /// Its sessions and reservations.
     pub occupancy: Occupancy,
     /// The newest known state, from any source.

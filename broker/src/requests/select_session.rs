@@ -36,6 +36,7 @@ use super::scripted::Scripted;
 use super::selected::Selected;
 use super::services::FarmServices;
 use crate::autologin::methods;
+use crate::farm::view::feed::FarmEvent;
 use crate::legacy_agents::{legacy_hosts, list_servers};
 use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, SessionProfile};
@@ -222,6 +223,8 @@ pub async fn select_server(
             Cause::WaitingFor(node) => {
                 if !std::mem::replace(&mut has_waited, true) {
                     info!(%user, %node, "waiting for the server with the user's session");
+                    let waits = FarmEvent::UserWaits(node.clone(), user.clone());
+                    services.feed.report(waits);
                 }
                 sleep(WAIT_PAUSE).await;
             }
@@ -266,8 +269,7 @@ fn report_no_server(
     }
 }
 
-/// How long a login waits for the server with the user's session. systemd restarts an agent within this time, and
-/// gossip notices a dead host.
+/// How long a login waits for the server with the user's session. systemd restarts an agent within this time.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two attempts.
 const WAIT_PAUSE: Duration = Duration::from_millis(500);

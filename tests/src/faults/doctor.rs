@@ -127,6 +127,11 @@ impl Case<'_> {
             (Code::ProofRefused, _) => self
                 .logins_since(self.before(HEALED + LAG))
                 .any(|login| self.schedule.account(login.user) == Account::Unproven),
+            // A refused proof is no fault of the schedule, and never ends.
+            (Code::UsersWait, _) => self.logins_since(self.before(CHECKED)).any(|login| {
+                login.answer == Answer::TryAgain
+                    && self.schedule.account(login.user) == Account::Unproven
+            }),
             (Code::SshdRefuses, _) => (0..self.schedule.shape.users)
                 .any(|user| self.schedule.account(user) == Account::Denied),
             _ => false,

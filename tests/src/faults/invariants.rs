@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::conditions::{Conditions, Fault};
 use super::doctor;
 use super::history::{Answer, Client, History, Login, Session, Status};
-use super::knowledge::{may_look_dead, must_know, must_list, was_admitted};
+use super::knowledge::{has_just_fallen_silent, may_look_dead, must_know, must_list, was_admitted};
 use super::people::Account;
 use super::schedule::{Profile, Schedule};
 use crate::lab::HostName;
@@ -20,6 +20,8 @@ pub struct Summary {
     pub n_possible: usize,
     /// Those of them that succeeded.
     pub n_succeeded: usize,
+    /// Logins that were told to wait for a host in its first minute of silence. They do not count as possible.
+    pub n_waited: usize,
     /// Second desktops whose first one was on a host that may have looked dead.
     pub n_looked_dead: usize,
     /// Second desktops whose first one was on a host with signs of life, but unknown to the broker.
@@ -41,7 +43,9 @@ pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> 
             login,
         };
         case.check().map_err(|violation| case.report(violation))?;
-        let is_possible = case.is_possible();
+        let has_waited = case.waits_for_silent_host();
+        let is_possible = !has_waited && case.is_possible();
+        summary.n_waited += usize::from(has_waited);
         let is_new = matches!(login.answer, Answer::New(_));
         let has_succeeded = is_new || matches!(login.answer, Answer::Resume(..));
         summary.n_logins += 1;
@@ -372,6 +376,17 @@ impl Case<'_> {
         self.history.limits(from, self.login.ended)
     }
 
+    /// The broker can't know yet whether the user's session or reservation there still exists.
+    fn waits_for_silent_host(&self) -> bool {
+        let Self { history, login, .. } = *self;
+        let is_awaited = |(earlier, server): &(Login, HostName)| {
+            earlier.user == login.user
+                && earlier.begun <= login.ended
+                && has_just_fallen_silent(history, login, *server)
+        };
+        login.answer == Answer::TryAgain && self.reservations.iter().any(is_awaited)
+    }
+
     /// Returns whether a login should succeed, even if few do not.
     fn is_possible(&self) -> bool {
         let broker = self.login.broker;
@@ -477,6 +492,7 @@ impl Summary {
         self.n_logins += other.n_logins;
         self.n_possible += other.n_possible;
         self.n_succeeded += other.n_succeeded;
+        self.n_waited += other.n_waited;
         self.n_looked_dead += other.n_looked_dead;
         self.n_unknown += other.n_unknown;
     }
@@ -491,8 +507,13 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} logins; {} of {} possible ones succeeded; second desktops: {} with a silent host, {} with an unknown session",
-            self.n_logins, self.n_succeeded, self.n_possible, self.n_looked_dead, self.n_unknown
+            "{} logins; {} of {} possible ones succeeded, {} waited for a silent host; second desktops: {} with a silent host, {} with an unknown session",
+            self.n_logins,
+            self.n_succeeded,
+            self.n_possible,
+            self.n_waited,
+            self.n_looked_dead,
+            self.n_unknown
         )
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::conditions::Conditions;
+use super::conditions::{Conditions, Fault};
 use super::history::{History, Login, Session};
 use super::schedule::{Profile, Schedule, Shape};
 use crate::lab::HostName;
@@ -75,8 +75,8 @@ pub(super) fn was_admitted(history: &History, login: &Login) -> bool {
     login.profile != Profile::First || history.always(from, login.ended, answers)
 }
 
-/// Returns whether a server may look dead to the broker of a login: its host does not answer, and gossip does not
-/// hear its agent.
+/// Returns whether a server may look dead to the broker of a login: its host does not answer, gossip does not hear
+/// its agent, and its silence may have lasted for a minute.
 pub(super) fn may_look_dead(
     history: &History,
     schedule: &Schedule,
@@ -95,8 +95,34 @@ pub(super) fn may_look_dead(
             login.ended,
             is_heard,
         )
+        && !was_lately_connected(history, login, server)
 }
 
+/// Returns whether the broker of a login has had a stream to a server within the last minute, which did not end with the
+/// agent's stop.
+fn was_lately_connected(history: &History, login: &Login, server: HostName) -> bool {
+    let broker = login.broker;
+    let follows = |it: &Conditions| it.works(broker) && it.can_call(broker, server);
+    let remembers = |it: &Conditions| it.runs(broker) && !it.has(&Fault::Stop(server));
+    let ages = (0..SHORT_OUTAGE.as_secs()).map(Duration::from_secs);
+    let mut times = ages.filter_map(|age| login.ended.checked_sub(age));
+    times.any(|at| {
+        at >= RECONNECTION
+            && history.always(at - RECONNECTION, at, follows)
+            && history.always(at, login.ended, remembers)
+    })
+}
+
+/// Returns whether a server's host is silent during a login, and its broker may have noticed that less than a minute ago.
+pub(super) fn has_just_fallen_silent(history: &History, login: &Login, server: HostName) -> bool {
+    let is_silent = |it: &Conditions| !it.connects_to_sshd(login.broker, server);
+    let from = login.begun.saturating_sub(SHORT_OUTAGE + RECONNECTION);
+    !history.always(login.begun, login.ended, |it| !is_silent(it))
+        && !history.always(from, login.begun, is_silent)
+}
+
+/// How long users wait for a silent server.
+const SHORT_OUTAGE: Duration = Duration::from_mins(1);
 /// A round of comparisons, on a busy machine.
 const COMPARISON: Duration = Duration::from_secs(3);
 /// The time to notice that a connection is dead, and to open a new one.

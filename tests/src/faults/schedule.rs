@@ -32,6 +32,8 @@ pub struct Schedule {
     pub shape: Shape,
     /// `max-sessions-per-user`.
     pub max_of_user: Option<u32>,
+    /// `other-server-after`, in seconds. The checker knows only the default, which is None.
+    pub other_server_after: Option<u32>,
     /// `max_sessions` of each server.
     pub max_of_server: u32,
     /// `broker-max-sessions` of [`Profile::Limited`] at the start.
@@ -174,6 +176,7 @@ impl Schedule {
             max_of_server: rng.u32(share * 2 / 3..=share * 2),
             first_limit: limit(rng),
             has_labels: false,
+            other_server_after: None,
             has_slow_agents: false,
             shares_the_machine: false,
             mix: None,
@@ -250,6 +253,7 @@ impl Schedule {
         }
         steps.sort_by_key(|(at, _)| *at);
         Self {
+            other_server_after: None,
             has_slow_agents: false,
             mix: self.mix.map(|mix| Mix {
                 legacy_servers: Vec::new(),

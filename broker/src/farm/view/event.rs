@@ -54,6 +54,10 @@ pub(crate) enum FarmEvent {
     UserRefused(NodeId, Username, UserFault),
     /// A server has served a user whom it had refused.
     UserServed(NodeId, Username),
+    /// A user was told to wait for a server.
+    UserWaits(NodeId, Username),
+    /// An operator says that users shall not wait for a server.
+    StopWaiting(NodeId),
     /// Asks to be told when the earlier events are in the published view.
     Flush(oneshot::Sender<()>),
     /// An operator or the CA says that a server is gone.

@@ -266,6 +266,14 @@ impl Feed {
                 self.state
                     .change(&node, now, |server| server.refused_users.remove(&user));
             }
+            FarmEvent::UserWaits(node, user) => {
+                self.state
+                    .change(&node, now, |server| server.waiting.add(user, now));
+            }
+            FarmEvent::StopWaiting(node) => {
+                self.state
+                    .change(&node, now, |server| server.waiting.end(now));
+            }
             FarmEvent::Flush(waiting) => self.waiting.push(waiting),
             FarmEvent::Revoked(servers) => self.state.set_revoked(servers),
             FarmEvent::Forget(node) => self.state.forget(&node),

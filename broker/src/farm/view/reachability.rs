@@ -16,6 +16,8 @@ pub struct Reachability {
     gossip: Gossip,
     changed_at: Option<Instant>,
     silent_since: Option<Instant>,
+    /// The last event before which it had a [sign of life](Self::has_sign_of_life).
+    alive_at: Option<Instant>,
     /// When its stream last closed.
     closed_at: Option<Instant>,
     /// When it last failed to answer a login.
@@ -114,6 +116,7 @@ impl Reachability {
             gossip,
             changed_at: None,
             silent_since: None,
+            alive_at: None,
             closed_at: None,
             failed_at: None,
             suspect_until: None,
@@ -134,6 +137,9 @@ impl Reachability {
         let state = self.state_after(&event, now);
         if (state == State::Down) != (self.state == State::Down) {
             self.changed_at = Some(now);
+        }
+        if self.has_sign_of_life() {
+            self.alive_at = Some(now);
         }
         self.note(event, now);
         self.state = state;
@@ -199,6 +205,7 @@ impl Reachability {
             }
             Event::LastReport(time) => {
                 self.silent_since = time;
+                self.alive_at = self.alive_at.max(time);
                 if self.state == State::Down {
                     self.changed_at = time;
                 }
@@ -229,6 +236,27 @@ impl Reachability {
             .closed_at
             .is_some_and(|at| now < at + RECONNECT_TIMEOUT);
         self.state == State::Disconnected && !self.is_heard() && (is_leaving || !may_reconnect)
+    }
+
+    /// A host that refuses the connection to its agent is alive, too.
+    fn has_sign_of_life(&self) -> bool {
+        let is_refused = |failure: &Unreachable| failure.why.code.host_answered();
+        self.is_streaming() || self.is_heard() || self.unreachable().is_some_and(is_refused)
+    }
+
+    fn last_alive(&self, now: Instant) -> Option<Instant> {
+        self.has_sign_of_life().then_some(now).or(self.alive_at)
+    }
+
+    /// Returns whether it has had a sign of life less than `time` before `now`.
+    pub fn was_alive_within(&self, time: Duration, now: Instant) -> bool {
+        self.last_alive(now).is_some_and(|last| now < last + time)
+    }
+
+    /// Returns whether its last sign of life came soon after its agent's stop, as in a shutdown.
+    pub fn has_ended_with_its_agent(&self, now: Instant) -> bool {
+        let times = self.silent_since.zip(self.last_alive(now));
+        times.is_some_and(|(stopped, last)| last < stopped + SHUTDOWN_TIME)
     }
 
     /// Returns whether [`Event::Tick`] may change something.
@@ -297,6 +325,9 @@ impl Reachability {
 
 /// The time to reopen a stream: three attempts on a busy network.
 pub(super) const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// systemd gives a service 90 s to stop, and a broker calls a stopped agent about every 30 s.
+const SHUTDOWN_TIME: Duration = Duration::from_secs(150);
 
 /// The minimum time that logins avoid a suspect server.
 pub(super) const SUSPICION: Duration = Duration::from_secs(5);

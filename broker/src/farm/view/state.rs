@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use super::event::RememberedServer;
 use super::occupancy::Occupancy;
 use super::reachability::{Event, Gossip, Reachability, Route};
-use super::{FarmView, NodeView, RefusedUsers, ResponseTime, RevokedServers};
+use super::{FarmView, NodeView, RefusedUsers, ResponseTime, RevokedServers, Waiting};
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::names::HostIndex;
@@ -409,6 +409,10 @@ impl FarmState {
             }
             next.reachability.apply(Event::ReadinessChanged, now);
         }
+        if current.can_serve() != next.can_serve() {
+            let can_serve = next.can_serve();
+            next.waiting.note_change(can_serve);
+        }
         let (before, after) = (&current.reachability, &next.reachability);
         self.view
             .user_index
@@ -444,6 +448,7 @@ impl NodeView {
             reachability,
             response_time: ResponseTime::default(),
             refused_users: RefusedUsers::default(),
+            waiting: Waiting::default(),
             occupancy: Occupancy::default(),
             state: unknown_state(),
             starts: Arc::default(),

@@ -178,7 +178,7 @@ impl NoServer {
 
     pub(super) fn waiting_for(node: &NodeId) -> Self {
         Self {
-            why: format!("{node} has the user's desktop, and is alive, but can't resume it now"),
+            why: format!("{node} has the user's desktop, but can't resume it now"),
             cause: Cause::WaitingFor(node.clone()),
         }
     }

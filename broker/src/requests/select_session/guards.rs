@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;
-use std::time::Duration;
 
 use proto::{NodeId, Session, Username};
 use tokio::time::Instant;
@@ -26,9 +25,9 @@ pub(super) struct LostDesktop<'a> {
     pub(super) why: &'static str,
 }
 
-/// Makes the user wait while a server of the profile may have their desktop and its host is alive, for at most
-/// `other-server-after`. Otherwise, returns the desktops that a new one leaves behind. By `asked_at`, all of these
-/// servers that are not down have been asked, and none has accepted.
+/// Makes the user wait while a server of the profile may have their desktop and its host may be alive, until
+/// `other-server-after` or an operator ends that. Otherwise, returns the desktops that a new one leaves behind. By
+/// `asked_at`, all of these servers that are not down have been asked, and none has accepted.
 pub(super) fn wait_for_desktop<'a>(
     facts: &Facts<'a>,
     progress: &mut Progress<'a>,
@@ -46,17 +45,13 @@ pub(super) fn wait_for_desktop<'a>(
         .filter(may_have_desktop)
         .take(MAX_PROBED)
         .collect();
-    let is_awaited = |server: &NodeView| {
-        let refused_since = server.refused_users.since(facts.applicant.user, asked_at);
-        let since = facts.view.unavailable_since(server);
-        let since = since.into_iter().chain(refused_since).min();
-        since.map_or(Duration::ZERO, |since| asked_at - since) < facts.policy.other_server_after
-    };
+    let (user, patience) = (facts.applicant.user, facts.policy.other_server_after);
+    let is_awaited = |server: &NodeView| facts.view.is_awaited(server, user, patience, asked_at);
     let awaited = silent
         .iter()
         .map(|(server, _)| *server)
         .filter(|server| is_awaited(server));
-    if let Some(server) = find_alive(facts, progress, awaited.collect())?.first() {
+    if let Some(server) = find_alive(facts, progress, awaited.collect(), asked_at)?.first() {
         return refuse(NoServer::waiting_for(&server.node));
     }
 
@@ -67,6 +62,8 @@ pub(super) fn wait_for_desktop<'a>(
         node: &server.node,
         why: if is_awaited(server) {
             "is down"
+        } else if server.waiting.has_ended(asked_at) {
+            "an operator has ended the wait for it"
         } else {
             "has not been available for too long"
         },
@@ -80,11 +77,13 @@ pub(super) fn wait_for_desktop<'a>(
     Continue(unavailable.chain(withheld).collect())
 }
 
-/// Returns those of these servers whose hosts are alive: another member hears the agent, or the host answers a probe.
+/// Returns those of these servers whose hosts may be alive: another member hears the agent, it has only just fallen
+/// silent, or the host answers a probe.
 fn find_alive<'a>(
     facts: &Facts<'a>,
     progress: &mut Progress<'a>,
     mut servers: Vec<&'a NodeView>,
+    now: Instant,
 ) -> Flow<'a, Vec<&'a NodeView>> {
     // A server that was renamed reports its sessions under its new name.
     let is_renamed = |server: &NodeView| {
@@ -96,10 +95,13 @@ fn find_alive<'a>(
             && connected.any(|other| other.address == server.address)
     };
     servers.retain(|server| !is_renamed(server));
+    let needs_no_probe = |server: &NodeView| {
+        server.reachability.is_heard() || server.may_return(facts.policy.other_server_after, now)
+    };
     let unheard = servers
         .iter()
         .copied()
-        .filter(|server| !server.reachability.is_heard());
+        .filter(|server| !needs_no_probe(server));
     let probe = |server: &'a NodeView| Probe {
         node: &server.node,
         agent: server.address,
@@ -114,7 +116,7 @@ fn find_alive<'a>(
         _ if probes.is_empty() => Vec::new(),
         _ => return call(Call::ProbeHosts(probes)),
     };
-    servers.retain(|server| server.reachability.is_heard() || answering.contains(&&server.node));
+    servers.retain(|server| needs_no_probe(server) || answering.contains(&&server.node));
     Continue(servers)
 }
 
@@ -128,17 +130,19 @@ pub(super) struct Limits<'a> {
 }
 
 impl<'a> Limits<'a> {
-    /// Finds what the user has on live servers, and on servers that count as down although their hosts are alive.
+    /// Finds what the user has on live servers, and on servers that count as down although their hosts may be alive.
     pub(super) fn count(facts: &Facts<'a>, progress: &mut Progress<'a>) -> Flow<'a, Self> {
         if facts.policy.max_of_user.is_none() {
             return Continue(Self::default());
         }
-        let mut of_user: Vec<_> = progress.presence.taken_slots(facts).collect();
+        let now = progress.now.instant;
+        let slots = progress.presence.taken_slots(facts);
+        let mut of_user = Vec::from_iter(slots.filter(|it| !it.server.waiting.has_ended(now)));
         let down = of_user
             .iter()
             .map(|slots| slots.server)
             .filter(|server| !server.reachability.is_live());
-        let alive = find_alive(facts, progress, down.take(MAX_PROBED).collect())?;
+        let alive = find_alive(facts, progress, down.take(MAX_PROBED).collect(), now)?;
         of_user.retain(|Slots { server, .. }| {
             server.reachability.is_live() || alive.iter().any(|other| other.node == server.node)
         });

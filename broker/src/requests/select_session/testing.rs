@@ -2,7 +2,8 @@
 //!
 //! A farm is a list like `s1 down suspended; s2`, in which each server can have these words:
 //!
-//! * its state: `relayed`, `disconnected`, `down`, `legacy` or `legacy-silent`; `draining`, `closed`, `no-browsers`
+//! * its state: `relayed`, `disconnected`, `down`, `legacy` or `legacy-silent`; `draining`, `closed`, `no-browsers`,
+//!   `stopped`
 //! * what alice has there: `running`, `suspended`, `other-profile`, `other-running`, `reserved`; `capital` for a session of Alice
 //! * `bob` for a session of another user
 
@@ -307,12 +308,12 @@ pub(super) fn with_facts<T>(
         } else {
             Offered::Best
         },
-        other_server_after: Duration::from_secs(number("after=").unwrap_or(120).into()),
+        other_server_after: Duration::from_secs(number("after=").unwrap_or(u32::MAX).into()),
         max_of_user: number("user-limit="),
         key: PlacementKey::new([7; 16]),
     };
     let now = Now {
-        instant: start + Duration::from_secs(10),
+        instant: start + Duration::from_secs(number("silent=").unwrap_or(70).into()),
         since_epoch: Duration::from_secs(1000),
     };
     test(Facts::new(applicant, policy, &view, &legacy), now)
@@ -364,6 +365,9 @@ fn mesh_server(words: &[&str]) -> TestServer {
             readiness: Readiness::Draining(drain),
             ..snapshot.state
         };
+    }
+    if has("stopped") {
+        snapshot.state.readiness = Readiness::Leaving;
     }
     let states = [
         ("relayed", State::Relayed),

@@ -168,13 +168,43 @@ fn user_gets_no_second_desktop_while_the_host_of_the_first_is_alive() {
             ),
         ],
     );
-    // The servers of these tests have been unavailable for ten seconds.
+    // The servers of these tests have been unavailable for 70 seconds.
     check(
-        "after=11",
+        "after=71",
         &[("s1 down suspended; s2", "probe s1: s1 => wait for s1")],
     );
     check(
-        "after=10",
+        "after=70",
+        &[(
+            "s1 down suspended; s2",
+            "admit s2: slot => new on s2, second desktop",
+        )],
+    );
+}
+
+#[test]
+fn user_waits_through_the_first_minute_of_silence_unless_the_server_has_shut_down() {
+    let moves_on = "probe s1: none, admit s2: slot => new on s2, second desktop";
+    check(
+        "silent=59",
+        &[
+            ("s1 down suspended; s2", " => wait for s1"),
+            ("s1 down reserved; s2", " => wait for s1"),
+            ("s1 down bob; s2", "admit s2: slot => new on s2"),
+            ("s1 down stopped suspended; s2", moves_on),
+            (
+                "s1 down stopped suspended; s2",
+                "probe s1: s1 => wait for s1",
+            ),
+        ],
+    );
+    check("silent=63", &[("s1 down suspended; s2", moves_on)]);
+    check(
+        "silent=10 user-limit=1",
+        &[("s1; s9 down suspended", "compete: none => limit")],
+    );
+    check(
+        "silent=10 after=5",
         &[(
             "s1 down suspended; s2",
             "admit s2: slot => new on s2, second desktop",

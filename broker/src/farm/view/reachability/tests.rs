@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use proto::{Code, Problem};
 use tokio::time::Instant;
 
 use super::{Event, Gossip, Reachability, Route, State};
@@ -38,6 +39,7 @@ fn event(word: &str) -> Event {
         "relay" => Event::Rerouted(Route::Relayed),
         "close" => Event::Closed,
         "connect-fails" => Event::ConnectFailed(Box::new(problem())),
+        "times-out" => Event::ConnectFailed(Box::new(Problem::new(Code::HostUnreachable, ""))),
         "report" => Event::Reported,
         "answer" => Event::Answered,
         "no-answer" => Event::NoAnswer,
@@ -136,6 +138,29 @@ fn faults_of_the_link_are_dated_from_their_first_sign() {
             server.broken_link().map(|fault| seconds(fault.since)),
         );
         assert_eq!(found, (unreachable, broken), "{script}");
+    }
+}
+
+#[test]
+fn silence_counts_from_the_last_sign_of_life() {
+    let start = Instant::now();
+    let now = start + Duration::from_secs(600);
+    for (script, last_alive, has_ended_with_its_agent) in [
+        ("open silent", 600, false),
+        ("open 1 close", 600, false),
+        ("open 1 close 5 silent 9 check", 5, true),
+        ("open 1 silent 5 close 9 times-out", 5, true),
+        ("open close connect-fails silent 30 times-out", 30, true),
+        ("open close connect-fails silent", 600, false),
+        ("open close connect-fails silent 500 times-out", 500, false),
+    ] {
+        let server = play(script, start);
+        let last = (server.last_alive(now).unwrap() - start).as_secs();
+        assert_eq!(
+            (last, server.has_ended_with_its_agent(now)),
+            (last_alive, has_ended_with_its_agent),
+            "{script}"
+        );
     }
 }
 
