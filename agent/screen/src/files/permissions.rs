@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use proto::text;
 use runtime::files::directory_of;
 use rustix::fs::{
-    Access, XattrFlags, access, fgetxattr, fremovexattr, fsetxattr, getxattr, lgetxattr,
+    Access, XattrFlags, access, fgetxattr, fremovexattr, fsetxattr, fstatfs, getxattr, lgetxattr,
 };
 use rustix::io::Errno;
 
@@ -18,6 +18,12 @@ use rustix::io::Errno;
 ///
 /// Some file systems refuse or ignore changes of group and mode, so only the result counts.
 pub(super) fn copy(path: &Path, old: &Metadata, new: &File) -> Result<()> {
+    ensure!(
+        !has_hidden_acls(fstatfs(new)?.f_type),
+        text!(
+            "The permissions of the existing file can't be kept; upload yours under another name."
+        )
+    );
     // Asks the folder, since rclone answers for files with an I/O error.
     let is_supported = |name| getxattr(directory_of(path), name, &mut [0; 0]) != Err(Errno::NOTSUP);
     let old_acl = |name| {
@@ -77,6 +83,15 @@ pub(super) fn copy(path: &Path, old: &Metadata, new: &File) -> Result<()> {
     Ok(())
 }
 
+/// Returns whether a file system of this type, as statfs(2) reports it, has ACLs that [`copy`] can neither see nor set.
+///
+/// On an SMB mount, the mode and the group usually come from the mount's options, and a new file inherits the Windows ACL
+/// of its folder.
+fn has_hidden_acls(kind: impl Into<i128>) -> bool {
+    // The type's width and sign depend on the architecture.
+    SMB_TYPES.contains(&(kind.into() & 0xffff_ffff))
+}
+
 pub(super) fn has_default_acl(folder: &Path) -> bool {
     matches!(
         read_acl(|buffer| getxattr(folder, DEFAULT_ACL, buffer)),
@@ -120,3 +135,26 @@ pub(super) const DEFAULT_ACL: &str = "system.posix_acl_default";
 const NFS_ACL: &str = "system.nfs4_acl";
 /// The limit of the kernel.
 const MAX_ACL_BYTES: usize = 64 * 1024;
+/// `CIFS_SUPER_MAGIC` for SMB 1, and `SMB2_SUPER_MAGIC` for SMB 2 and 3; see linux/magic.h.
+const SMB_TYPES: [i128; 2] = [0xff53_4d42, 0xfe53_4d42];
+
+#[cfg(test)]
+mod tests {
+    use super::has_hidden_acls;
+
+    #[test]
+    fn files_on_smb_mounts_are_not_replaced() {
+        for (name, magic, expected) in [
+            ("SMB 1", *b"\xffSMB", true),
+            ("SMB 2 and 3", *b"\xfeSMB", true),
+            ("ext4", [0, 0, 0xef, 0x53], false),
+            ("Btrfs", [0x91, 0x23, 0x68, 0x3e], false),
+            ("NFS", [0, 0, 0x69, 0x69], false),
+            ("FUSE", *b"eUsF", false),
+        ] {
+            let on_64_bits = has_hidden_acls(i64::from(u32::from_be_bytes(magic)));
+            let on_32_bits = has_hidden_acls(i32::from_be_bytes(magic));
+            assert_eq!([on_64_bits, on_32_bits], [expected; 2], "{name}");
+        }
+    }
+}
