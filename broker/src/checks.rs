@@ -30,9 +30,8 @@ use runtime::{AgentAccount, Checks, Clock, Schedule, chain_text, hidden_units, r
 use tokio::runtime::Handle;
 
 use crate::auth::pam::{Pam, PamError};
-use crate::config::load::{self, Origin};
+use crate::config::load::Origin;
 use crate::config::{BROKER_FOLDER, Config, NamedBroker};
-use crate::farm::names::first_names;
 use crate::profiles::AgentQueryMode;
 use crate::scripts;
 use crate::telemetry::audit::AuditTarget;
@@ -76,7 +75,7 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 20] = [
+const CHECKS: [(&str, Check); 19] = [
     ("certificate", mesh_certificate),
     ("spare CA", |host| {
         SpareCa::of_this_host().problem(&host.config.mesh.identity)
@@ -99,7 +98,6 @@ const CHECKS: [(&str, Check); 20] = [
     ("logo", logo),
     ("PAM service", pam_service),
     ("secrets of second factors", factor_secrets),
-    ("codes in passwords", code_in_password),
     ("groups", |host| {
         named::groups(&host.config, &host.origin.config_file)
     }),
@@ -429,25 +427,6 @@ fn logo(host: &Host) -> Option<Problem> {
     let error = logos.find_map(|logo| files::read(&logo.path, |_| Ok(())).err())?;
     let text = format!("page-logo: {}", chain_text(&error));
     Some(Problem::new(Code::SettingWrong, text).as_warning())
-}
-
-fn code_in_password(host: &Host) -> Option<Problem> {
-    let config = &host.config;
-    let pam = Pam::new(&config.authservice_socket);
-    if !needs_pam(host) || !host.runtime.block_on(pam.has_code_separator()).ok()? {
-        return None;
-    }
-    let (profiles, _problems) = load::session_profiles(&config.inifile).ok()?;
-    let affected = profiles.iter().filter(|profile| {
-        profile.uses_broker_password() && !profile.keys.wanted.unwrap_or(config.autologin.enabled)
-    });
-    let names =
-        first_names(Vec::from_iter(affected.map(|profile| profile.id.as_str())).into_iter());
-    let text = format!(
-        "with usebrokerpass, X2Go Client sends the password with its code to sshd, which refuses it: {names}"
-    );
-    (!names.is_empty())
-        .then(|| Problem::new(Code::CodeInPassword, text).in_file(&config.inifile.session_profiles))
 }
 
 fn factor_secrets(host: &Host) -> Option<Problem> {

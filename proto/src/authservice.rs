@@ -46,8 +46,6 @@ pub struct PamAnswer {
     pub refusal: PamRefusal,
     /// In the answer to a test: what keeps users from logging in.
     pub problems: Vec<Problem>,
-    /// In the answer to a test: whether a code can follow the password.
-    pub has_code_separator: bool,
     /// In the answer to a test: what users are asked for.
     pub policy: Option<Box<PamPolicy>>,
     /// Only from a PAM process, in place of a verdict.
@@ -135,7 +133,6 @@ impl PamAnswer {
             xpra: self.xpra.clone(),
             refusal: self.refusal.into(),
             problems: self.problems.iter().cloned().map(Into::into).collect(),
-            has_code_separator: self.has_code_separator,
             policy: self.policy.as_deref().cloned(),
             prompt: self.prompt.clone().map(Into::into),
             is_user: self.is_user,
@@ -160,7 +157,6 @@ impl PamAnswer {
             proof: message.proof,
             xpra: message.xpra,
             problems: message.problems.into_iter().map(Into::into).collect(),
-            has_code_separator: message.has_code_separator,
             policy: message.policy.map(Box::new),
             prompt: message.prompt.map(Into::into),
             is_user: message.is_user,
@@ -211,7 +207,6 @@ impl From<PamVerdict> for PamAnswer {
             xpra: None,
             refusal: PamRefusal::Unspecified,
             problems: Vec::new(),
-            has_code_separator: false,
             policy: None,
             prompt: None,
             ssh_connection: None,

@@ -154,9 +154,6 @@ codes! {
     /// The clocks of two members differ too much.
     TimeWrong = "clock-wrong", Error, stops_logins: false,
         Always("correct it; see: timedatectl");
-    /// Users type a code after their password, and X2Go Client sends both to sshd because of `usebrokerpass`.
-    CodeInPassword = "code-in-password", Warning, stops_logins: false,
-        Always("remove usebrokerpass, or set broker-session-autologin = yes");
     /// A member's port is open, but the TLS handshake fails.
     ConnectionFails = "connection-fails", Error, stops_logins: false,
         General("check that the service runs on this host, and that it advertises the right address");

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 
+use logins::pam_stack::split_code;
 use proto::{Dialogue, PamFactor, PamQuestion, Prompt, PromptKind};
 use zeroize::Zeroizing;
 
@@ -35,7 +36,7 @@ impl Answers {
     /// Takes the credentials of a request. With a `separator`, the text after its last
     /// occurrence in the password is a separate code.
     pub(crate) fn new(question: &PamQuestion, separator: Option<char>) -> Self {
-        let (password, code) = match separator.and_then(|at| split(&question.password, at)) {
+        let (password, code) = match separator.and_then(|at| split_code(&question.password, at)) {
             Some((password, code)) => (password.to_vec().into(), Some(code.to_vec().into())),
             None => (question.password.clone(), None),
         };
@@ -125,21 +126,6 @@ impl Answers {
 
 /// What a prompt is for, and its answer if the request has one.
 type Given<'a> = (Stage, Option<&'a Zeroizing<Vec<u8>>>);
-
-/// Splits at the last separator into password and code. None without one, or if a part is empty.
-fn split(password: &[u8], separator: char) -> Option<(&[u8], &[u8])> {
-    let mut utf8 = [0; 4];
-    let separator = separator.encode_utf8(&mut utf8).as_bytes();
-    let at = password
-        .windows(separator.len())
-        .rposition(|window| window == separator)?;
-    let (before, rest) = password.split_at_checked(at)?;
-    let code = rest.get(separator.len()..)?;
-    if before.is_empty() || code.is_empty() {
-        return None;
-    }
-    Some((before, code))
-}
 
 /// Returns whether a text is more likely an answer for a second factor than the end of a password.
 pub(crate) fn looks_like_code(text: &[u8], factors: &[PamFactor]) -> bool {

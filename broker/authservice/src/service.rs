@@ -469,7 +469,6 @@ impl Service {
         let policy = self.sign_on.policy();
         PamAnswer {
             problems,
-            has_code_separator: !policy.code_separator.is_empty(),
             policy: Some(Box::new(policy)),
             ..verdict.into()
         }

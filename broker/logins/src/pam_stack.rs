@@ -388,6 +388,21 @@ pub fn find(directories: &[PathBuf], name: &str) -> Option<PathBuf> {
     paths.find(|path| path.try_exists().unwrap_or(true))
 }
 
+/// Splits at the last separator into password and code. None without one, or if a part is empty.
+pub fn split_code(password: &[u8], separator: char) -> Option<(&[u8], &[u8])> {
+    let mut utf8 = [0; 4];
+    let separator = separator.encode_utf8(&mut utf8).as_bytes();
+    let at = password
+        .windows(separator.len())
+        .rposition(|window| window == separator)?;
+    let (before, rest) = password.split_at_checked(at)?;
+    let code = rest.get(separator.len()..)?;
+    if before.is_empty() || code.is_empty() {
+        return None;
+    }
+    Some((before, code))
+}
+
 /// Holds the code separator of the authservice, unless an option names one.
 pub const CODE_SEPARATOR_FILE: &str = "/etc/x2go/broker/code-separator";
 pub const SERVICES: [&str; 2] = ["/etc/pam.d", "/usr/lib/pam.d"];

@@ -139,7 +139,7 @@ impl CutOff {
     }
 }
 
-/// Returns whether this replica can check logins, and notes its second factors. No client's password has a part in that.
+/// Returns whether this replica can check logins, and notes how it asks for second factors. No client's password has a part in that.
 pub(super) async fn probe_logins(pam: &Pam, settings: &[SettingsWatch], peers: &Peers) -> bool {
     if !uses_pam(settings) {
         peers.own_logins().factors.clear();
@@ -148,7 +148,9 @@ pub(super) async fn probe_logins(pam: &Pam, settings: &[SettingsWatch], peers: &
     let Some((checks_logins, policy)) = pam.probe().await else {
         return false;
     };
-    peers.own_logins().factors = policy.factors;
+    let mut own = peers.own_logins();
+    own.factors = policy.factors;
+    own.code_separator = policy.code_separator.chars().next();
     checks_logins
 }
 

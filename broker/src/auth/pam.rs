@@ -253,11 +253,6 @@ impl Pam {
         Some((checks_logins, *answer.policy.unwrap_or_default()))
     }
 
-    /// Returns whether users can type a code after their password.
-    pub(crate) async fn has_code_separator(&self) -> Result<bool, PamError> {
-        Ok(self.ask_for_nothing().await?.has_code_separator)
-    }
-
     /// Returns what users are asked for; None if the authservice does not answer, or has version 0.3.0 or older.
     pub async fn policy(&self) -> Option<PamPolicy> {
         Some(*self.ask_for_nothing().await.ok()?.policy?)

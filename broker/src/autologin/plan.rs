@@ -12,13 +12,25 @@ use crate::profiles::{ProfileHost, SessionProfile, SshProxy};
 pub struct Plan<'a> {
     profile: &'a SessionProfile,
     config: &'a AutologinConfig,
+    /// Whether the profile does not use autologin, and the key stands in for a broker password that sshd must not get.
+    pub replaces_password: bool,
 }
 
 impl<'a> Plan<'a> {
-    /// Returns the plan, or None if the profile does not use autologin.
-    pub fn of(profile: &'a SessionProfile, config: &'a AutologinConfig) -> Option<Self> {
-        let is_wanted = profile.keys.wanted.unwrap_or(config.enabled);
-        is_wanted.then_some(Self { profile, config })
+    /// Returns the plan, or None if the client gets no key. `has_code`: the user has typed a code after the password.
+    pub fn of(
+        profile: &'a SessionProfile,
+        config: &'a AutologinConfig,
+        has_code: bool,
+    ) -> Option<Self> {
+        let wanted = profile.keys.wanted;
+        let replaces_password =
+            wanted.is_none() && !config.enabled && has_code && profile.uses_broker_password();
+        (wanted.unwrap_or(config.enabled) || replaces_password).then_some(Self {
+            profile,
+            config,
+            replaces_password,
+        })
     }
 
     /// Returns whether a client can be promised a key: every server that it may be sent to must
@@ -170,7 +182,7 @@ mod tests {
         ] {
             let profiles = profiles(more);
             let config = config(true);
-            let plan = Plan::of(profiles.get("a").unwrap(), &config).unwrap();
+            let plan = Plan::of(profiles.get("a").unwrap(), &config, false).unwrap();
             let hosts: Vec<&ProfileHost> = plan.profile.hosts.iter().collect();
             let found = (
                 plan.is_certain(&hosts, installs(agents)),
@@ -181,16 +193,29 @@ mod tests {
     }
 
     #[test]
-    fn profile_overrides_the_configuration() {
-        for (more, enabled, wanted) in [
-            ("", false, false),
-            ("", true, true),
-            ("broker-session-autologin=true\n", false, true),
-            ("broker-session-autologin=false\n", true, false),
+    fn key_depends_on_the_profile_the_configuration_and_a_code() {
+        let (on, off) = (
+            "broker-session-autologin=true\n",
+            "broker-session-autologin=false\n",
+        );
+        let reuse = "usebrokerpass=true\n";
+        // The last column: whether the key replaces the password.
+        for (more, enabled, has_code, expected) in [
+            ("", false, false, None),
+            ("", true, false, Some(false)),
+            (on, false, false, Some(false)),
+            (off, true, false, None),
+            ("", false, true, None),
+            (reuse, false, false, None),
+            (reuse, false, true, Some(true)),
+            (reuse, true, true, Some(false)),
+            (&format!("{reuse}{on}"), false, true, Some(false)),
+            (&format!("{reuse}{off}"), false, true, None),
         ] {
             let (profiles, config) = (profiles(more), config(enabled));
-            let plan = Plan::of(profiles.get("a").unwrap(), &config);
-            assert_eq!(plan.is_some(), wanted, "{more:?} {enabled}");
+            let plan = Plan::of(profiles.get("a").unwrap(), &config, has_code);
+            let found = plan.map(|plan| plan.replaces_password);
+            assert_eq!(found, expected, "{more:?} {enabled} {has_code}");
         }
     }
 
@@ -206,7 +231,7 @@ mod tests {
             (own, "/a", "/b"),
         ] {
             let (profiles, config) = (profiles(&more), config(true));
-            let plan = Plan::of(profiles.get("a").unwrap(), &config).unwrap();
+            let plan = Plan::of(profiles.get("a").unwrap(), &config, false).unwrap();
             let at_server = plan.grant(key.clone(), client);
             let at_proxy = plan.proxy_grant(key.clone(), client);
             assert_eq!(at_server.file.as_str(), file);
@@ -215,7 +240,7 @@ mod tests {
             assert_eq!((at_server.client, at_proxy.client), (None, Some(client)));
         }
         let (profiles, config) = (profiles(""), config(true));
-        let plan = Plan::of(profiles.get("a").unwrap(), &config).unwrap();
+        let plan = Plan::of(profiles.get("a").unwrap(), &config, false).unwrap();
         assert_eq!(plan.grant(key, client).client, Some(client));
     }
 }

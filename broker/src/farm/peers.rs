@@ -55,6 +55,8 @@ pub(crate) struct Logins {
     /// Whether other brokers may leave their clients to it.
     pub(crate) are_served: bool,
     pub(crate) factors: Vec<PamFactor>,
+    /// The character after which a password has a one-time code.
+    pub(crate) code_separator: Option<char>,
 }
 
 #[derive(Clone, Debug)]

@@ -35,6 +35,7 @@ pub(crate) fn listed<'a>(
         counts: None,
         remark: None,
         autologin: false,
+        has_code: false,
         shows_all_hosts: false,
         revoked_hosts: Vec::new(),
     });

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::frontend::plain::{KEY_PROMISE, NO_SUCH_PROFILE};
 use crate::ini::flag;
-use crate::profiles::{DEFAULT_SSH_PORT, OptionValue};
+use crate::profiles::{DEFAULT_SSH_PORT, OptionValue, SessionProfile};
 use crate::requests::list_sessions::Listed;
 use crate::requests::request::{Request, Task};
 use crate::requests::{Answer, GivenKey, Reply, Selected};
@@ -74,6 +74,7 @@ fn profile(listed: &Listed<'_>, user: &str) -> Value {
     let hosts = &listed.profile.hosts;
     let options = listed.profile.options().map(|(key, value)| {
         let value = match value {
+            _ if listed.has_code && SessionProfile::REUSE_PASSWORD.contains(&key) => false.into(),
             OptionValue::Flag(flag) => (*flag).into(),
             OptionValue::Number(number) => (*number).into(),
             OptionValue::List(items) => items.as_slice().into(),

@@ -148,9 +148,13 @@ pub const CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 
 fn write_profile(answer: &mut String, listed: &Listed<'_>, user: &str) {
     let hosts = listed.only_host().unwrap_or(&listed.profile.host_names);
-    listed
-        .profile
-        .write_plain(answer, user, hosts, listed.remark.as_deref());
+    listed.profile.write_plain(
+        answer,
+        user,
+        hosts,
+        listed.remark.as_deref(),
+        listed.has_code,
+    );
     if listed.autologin {
         answer.push_str("autologin=1\n");
         write_line(answer, "key=", &KEY_PROMISE);

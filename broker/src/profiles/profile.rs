@@ -56,6 +56,9 @@ pub struct SessionProfile {
 }
 
 impl SessionProfile {
+    /// The options with which clients send the broker password to a server or a proxy.
+    pub(crate) const REUSE_PASSWORD: [&str; 2] = ["usebrokerpass", "usebrokerpassforproxy"];
+
     /// Whether it shows an existing desktop, the user's own or another user's.
     pub fn is_shadow(&self) -> bool {
         self.command == "SHADOW"
@@ -146,7 +149,15 @@ impl SessionProfile {
     }
 
     /// Writes its lines in a plain answer, from the section header to the last built-in key. A `remark` follows the name.
-    pub fn write_plain(&self, answer: &mut String, user: &str, hosts: &str, remark: Option<&str>) {
+    /// With `has_code`, clients keep the broker password to themselves.
+    pub fn write_plain(
+        &self,
+        answer: &mut String,
+        user: &str,
+        hosts: &str,
+        remark: Option<&str>,
+        has_code: bool,
+    ) {
         answer.push('[');
         self.values.write_name(answer, self.id.as_str());
         answer.push_str("]\n");
@@ -155,6 +166,8 @@ impl SessionProfile {
                 answer.push_str("name=");
                 self.values
                     .write_text(answer, &format!("{} ({remark})", self.name));
+            } else if has_code && Self::REUSE_PASSWORD.contains(&option.key.as_str()) {
+                answer.extend([&option.key, "=false"]);
             } else {
                 answer.push_str(&option.plain);
             }

@@ -48,7 +48,7 @@ fn ids(profiles: &SessionProfiles) -> Vec<&str> {
 /// Returns the lines of a profile for alice, with all hosts.
 fn lines(profile: &SessionProfile) -> Vec<String> {
     let mut text = String::new();
-    profile.write_plain(&mut text, "alice", &profile.host_names, None);
+    profile.write_plain(&mut text, "alice", &profile.host_names, None, false);
     text.lines().map(str::to_owned).collect()
 }
 

@@ -6,7 +6,7 @@ use proto::{BrokerUser, SessionProfileId, Username};
 
 use super::access::{Access, Directory};
 use super::list_sessions::list_sessions;
-use super::login_keys::{prepare_keys, promise_keys};
+use super::login_keys::{has_code, prepare_keys, promise_keys};
 use super::remarks::{add_handovers, add_obstacles, add_remarks};
 use super::reply::Answer;
 use super::request::Request;
@@ -53,6 +53,10 @@ pub(super) async fn list_profiles<'a>(
         backend.query_mode,
         backend.clients.session_counts,
     );
+    let has_code = has_code(services, backend, request);
+    for listed in &mut profiles {
+        listed.has_code = has_code;
+    }
     promise_keys(services, backend, &rules, who, &view, &mut profiles);
     prepare_keys(services, backend, request, &profiles);
     if let Some(user) = who.account().filter(|_| backend.clients.notices) {

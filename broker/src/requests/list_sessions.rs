@@ -20,6 +20,8 @@ pub struct Listed<'a> {
     /// Whether the answer to `selectsession` will include a key for the X2Go server, so that the
     /// client need not ask for a password. Set it only if a key will certainly be available.
     pub autologin: bool,
+    /// Whether the user has typed a code after the password. Clients are then told not to use that text elsewhere.
+    pub has_code: bool,
     /// Whether clients see all hosts of the profile, because its query mode is `NONE`.
     pub shows_all_hosts: bool,
     /// A few words about a notice that the user has not seen, or about a fault, to be shown beside the name.
@@ -93,6 +95,7 @@ pub fn list_sessions<'a>(
                 session: best_of(&on_hosts),
                 counts: include_counts.then(|| count(&on_hosts)),
                 autologin: false,
+                has_code: false,
                 remark: None,
                 revoked_hosts: view.revoked_hosts(profile),
                 shows_all_hosts: profile.query_mode.unwrap_or(mode) == AgentQueryMode::None,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use logins::pam_stack::split_code;
 use proto::logins::LoginRules;
 use proto::v1::LoginProof;
 use proto::{KeyGrant, KeyOutcome, Username};
@@ -21,6 +22,14 @@ use crate::legacy_agents::{self, LegacyAgent};
 use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, BrowserLogin, ProfileHost, SessionProfile};
 
+/// Returns whether the password of a request ends with a code. sshd would refuse that text, and must not learn the code.
+pub(super) fn has_code(services: &FarmServices, backend: &Backend, request: &Request) -> bool {
+    let password = request.credentials.password.expose().as_bytes();
+    let separator = services.peers.own_logins().code_separator;
+    backend.auth.mechanism == Mechanism::Pam
+        && separator.is_some_and(|separator| split_code(password, separator).is_some())
+}
+
 /// Marks the profiles whose `selectsession` answer will contain a key.
 pub(super) fn promise_keys(
     services: &FarmServices,
@@ -38,15 +47,14 @@ pub(super) fn promise_keys(
         who.user()
             .is_some_and(|user| rules.login(user, account).is_ok())
     };
-    for Listed {
-        profile, autologin, ..
-    } in profiles.iter_mut()
-    {
-        let mode = profile.query_mode.unwrap_or(backend.query_mode);
-        let installs = |host: &ProfileHost| installs_keys(mode, host, view, services.warm_up);
-        *autologin = profile.shared_account().is_none_or(is_allowed)
-            && plan_of(profile, backend)
-                .is_some_and(|plan| plan.is_certain(&view.host_of_each_kind(profile), installs));
+    for listed in profiles {
+        let profile = listed.profile;
+        listed.autologin = profile.shared_account().is_none_or(is_allowed)
+            && plan_of(profile, backend, listed.has_code).is_some_and(|(plan, mode)| {
+                let installs =
+                    |host: &ProfileHost| installs_keys(mode, host, view, services.warm_up);
+                plan.is_certain(&view.host_of_each_kind(profile), installs)
+            });
     }
 }
 
@@ -59,7 +67,12 @@ pub(super) fn prepare_keys(
 ) {
     let is_promised = |listed: &&Listed<'_>| listed.autologin;
     let needs_pool = |listed: &Listed<'_>| {
-        PairChoice::new(backend.autologin.key_type, listed.profile, request) != PairChoice::Ecdsa
+        PairChoice::new(
+            backend.autologin.key_type,
+            listed.profile,
+            request,
+            listed.has_code,
+        ) != PairChoice::Ecdsa
     };
     if profiles.iter().filter(is_promised).any(needs_pool) {
         services.keys.prepare();
@@ -80,10 +93,10 @@ pub(super) async fn give_key(
         return GivenKey::Nothing;
     };
     let view = services.feed.view();
-    let login_for_key = KeyLogin {
+    let mut login_for_key = KeyLogin {
         user,
         proof: login.proof.as_ref(),
-        is_password_alone: is_password_alone(services, backend, &login.who),
+        limit: KeyLimit::of_login(services, backend, &login.who),
     };
     let without_key = |why: NoKey| {
         services.requests.login_without_key(why.label());
@@ -112,10 +125,13 @@ pub(super) async fn give_key(
             Err(_logged) => GivenKey::Nothing,
         };
     }
-    let Some(plan) = plan_of(profile, backend) else {
+    let has_code = has_code(services, backend, request);
+    let Some((plan, mode)) = plan_of(profile, backend, has_code) else {
         return GivenKey::Nothing;
     };
-    let mode = profile.query_mode.unwrap_or(backend.query_mode);
+    if plan.replaces_password && !backend.autologin.may_skip_factors {
+        login_for_key.limit = KeyLimit::ReplacesPassword;
+    }
     let installs = |host: &ProfileHost| installs_keys(mode, host, &view, services.warm_up);
     if !plan.is_possible(&view.host_of_each_kind(profile), installs) {
         return without_key(NoKey::NoAgent);
@@ -128,7 +144,7 @@ pub(super) async fn give_key(
         Some(agent) => agent,
         None => return without_key(NoKey::NoAgent),
     };
-    let choice = PairChoice::new(backend.autologin.key_type, profile, request);
+    let choice = PairChoice::new(backend.autologin.key_type, profile, request, has_code);
     let (key, given) = match &request.pubkey {
         Some(own) => (own.clone(), GivenKey::OfClient),
         None => match new_pair(services, choice, user).await {
@@ -180,7 +196,12 @@ pub(super) async fn give_key(
         if proxy.same_key { installed } else { Ok(()) }
     };
     let (on_server, on_proxy, ()) = tokio::join!(on_server, on_proxy, for_new_session);
-    on_server.and(on_proxy).map_or_else(without_key, |()| given)
+    match on_server.and(on_proxy) {
+        Ok(()) => given,
+        // No fault: the operator has not asked for a key, and the user answers sshd's questions.
+        Err(NoKey::Withheld(_)) if plan.replaces_password => GivenKey::Withheld,
+        Err(why) => without_key(why),
+    }
 }
 
 /// The login for which agents install a key.
@@ -188,15 +209,31 @@ pub(super) async fn give_key(
 struct KeyLogin<'a> {
     user: &'a Username,
     proof: Option<&'a LoginProof>,
-    is_password_alone: bool,
+    limit: KeyLimit,
 }
 
-/// Returns whether agents must withhold the key if their sshd asks for more than a password.
-fn is_password_alone(services: &FarmServices, backend: &Backend, who: &Authenticated) -> bool {
-    let auth = &backend.auth;
-    let uses_pam = auth.mechanism == Mechanism::Pam && auth.require_password;
-    let has_factor = uses_pam && !services.peers.own_logins().factors.is_empty();
-    !(has_factor || who.is_delegated || backend.autologin.may_skip_factors)
+/// Why agents must withhold a key if their sshd asks for more than a password.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyLimit {
+    /// They need not.
+    None,
+    /// The broker has asked for no more.
+    PasswordAlone,
+    /// The profile would have sent the password, and then left the rest to sshd.
+    ReplacesPassword,
+}
+
+impl KeyLimit {
+    fn of_login(services: &FarmServices, backend: &Backend, who: &Authenticated) -> Self {
+        let auth = &backend.auth;
+        let uses_pam = auth.mechanism == Mechanism::Pam && auth.require_password;
+        let has_factor = uses_pam && !services.peers.own_logins().factors.is_empty();
+        if has_factor || who.is_delegated || backend.autologin.may_skip_factors {
+            Self::None
+        } else {
+            Self::PasswordAlone
+        }
+    }
 }
 
 /// The key pair that a client gets.
@@ -212,9 +249,15 @@ enum PairChoice {
 }
 
 impl PairChoice {
-    fn new(configured: KeyType, profile: &SessionProfile, request: &Request) -> Self {
+    fn new(
+        configured: KeyType,
+        profile: &SessionProfile,
+        request: &Request,
+        has_code: bool,
+    ) -> Self {
         // A shared account does not have the user's password.
         let has_password = profile.uses_broker_password()
+            && !has_code
             && profile.shared_account().is_none()
             && !request.credentials.password.expose().is_empty();
         match configured {
@@ -254,11 +297,8 @@ async fn install_key(
     login: KeyLogin<'_>,
     grant: KeyGrant,
 ) -> Result<(), NoKey> {
-    let KeyLogin {
-        user,
-        proof,
-        is_password_alone,
-    } = login;
+    let KeyLogin { user, proof, limit } = login;
+    let is_password_alone = limit != KeyLimit::None;
     let outcome = match agent {
         SelectedAgent::Legacy(agent) => {
             let agents = &services.legacy_agents;
@@ -273,6 +313,10 @@ async fn install_key(
         Ok(KeyOutcome::Installed) => {
             debug!(%user, node = %agent, "installed a temporary key");
             return Ok(());
+        }
+        Ok(KeyOutcome::Withheld) if limit == KeyLimit::ReplacesPassword => {
+            debug!(%user, node = %agent, "no key in place of the password: sshd there asks for more");
+            return Err(NoKey::Withheld(agent.to_string()));
         }
         Ok(KeyOutcome::Withheld) => {
             warn!(%user, node = %agent, "no key: sshd there takes no password alone from this user; ask for a second factor at the brokers, or set keys-may-skip-factors = yes");
@@ -289,13 +333,18 @@ async fn install_key(
     Err(NoKey::NotInstalled(agent.to_string()))
 }
 
-/// Returns `None` if the profile or its query mode does not use keys.
-fn plan_of<'p>(profile: &'p SessionProfile, backend: &'p Backend) -> Option<Plan<'p>> {
+/// Returns the plan, and the mode in which its keys are installed. `None` if the profile or its query mode does not use keys.
+fn plan_of<'p>(
+    profile: &'p SessionProfile,
+    backend: &'p Backend,
+    has_code: bool,
+) -> Option<(Plan<'p>, AgentQueryMode)> {
+    let plan = Plan::of(profile, &backend.autologin, has_code)?;
     match profile.query_mode.unwrap_or(backend.query_mode) {
         AgentQueryMode::None => None,
-        AgentQueryMode::Mesh | AgentQueryMode::Local | AgentQueryMode::Ssh => {
-            Plan::of(profile, &backend.autologin)
-        }
+        // Legacy agents would install the key whatever their sshd asks for. In this mode, they get none.
+        AgentQueryMode::Ssh if plan.replaces_password => Some((plan, AgentQueryMode::Local)),
+        mode => Some((plan, mode)),
     }
 }
 
@@ -343,6 +392,7 @@ mod tests {
             (KeyType::Rsa, plain, "usebrokerpass=no", "pw", RsaOrEcdsa),
             (KeyType::Rsa, plain, reuse, "pw", RsaOrNone),
             (KeyType::Rsa, plain, reuse, "", RsaOrEcdsa),
+            (KeyType::Rsa, plain, reuse, "pw,123456", RsaOrEcdsa),
             (
                 KeyType::Rsa,
                 plain,
@@ -354,7 +404,12 @@ mod tests {
             let text = format!("[a]\nhost=s1\n{option}");
             let (profiles, _) = SessionProfiles::parse("profiles", &text).unwrap();
             let request = form::parse(protocol, &format!("password={password}"), "", b"").unwrap();
-            let found = PairChoice::new(configured, profiles.get("a").unwrap(), &request);
+            let found = PairChoice::new(
+                configured,
+                profiles.get("a").unwrap(),
+                &request,
+                password.contains(','),
+            );
             assert_eq!(
                 found, expected,
                 "{configured:?} {protocol:?} {option} {password}"

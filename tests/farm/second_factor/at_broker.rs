@@ -1,13 +1,13 @@
 //! The login pages carry the conversation of PAM.
 
-use tests::lab::{CLIENT_HOST, HostName, Lab};
+use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login};
+use tests::wait::{Progress, wait_until};
 
 use super::at_sshd::set_sshd;
 use super::{PUSH_SECONDS, Phone, ask_duo, ask_for_codes, from_manual, start_duo};
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{FRONT_DOOR, PROFILES, up_with_settings};
-use crate::mesh::program;
-use crate::site::{BROKER, CONFIG, LabSite, Setup};
+use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
@@ -18,25 +18,68 @@ fn pages_ask_for_codes_pushes_and_new_passwords() {
 
 #[test]
 #[ignore = "needs root and X2Go software"]
-fn operators_learn_that_usebrokerpass_sends_the_code_to_sshd() {
-    let mut site = LabSite::up(Setup {
-        profiles: "[DEFAULT]\nhost=s1\nusebrokerpass=yes\n[typed]\n[keyed]\nbroker-session-autologin=yes\n",
+fn code_after_the_password_does_not_reach_sshd() {
+    let site = &LabSite::up(Setup {
+        servers: 1,
+        profiles: terminal_profiles!(
+            "usebrokerpass=true\nusebrokerpassforproxy=true\nhost=s1\n",
+            "[farm]\nname=Farm\n[keyed]\nbroker-session-autologin=yes\n[typed]\nbroker-session-autologin=no\n"
+        ),
+        settings: &[
+            ("global", "autologin-key-life", "600"),
+            ("global", "autologin-key-type", "ecdsa"),
+        ],
         ..Setup::default()
     });
-    let check = format!(
-        "{} check-config -C {CONFIG} 2>&1 || true",
-        program("x2gobroker")
-    );
-    let is_reported = |site: &LabSite| {
-        let said = site.script(BROKER, &check);
-        said.contains("sends the password with its code to sshd, which refuses it: typed;")
+    ask_for_codes(site, BROKER);
+    site.script(BROKER, from_manual("code-separator"));
+    // PAM asks for no code at this address, so any will do.
+    let ask = |path: &str, form: &str, password: &str| {
+        let url = format!("{}:8080/{path}/", Lab::address(BROKER));
+        let curl =
+            format!("curl -sS -d '{form}&user=bob' --data-urlencode password={password} {url}");
+        site.script(BROKER, &curl)
     };
-    assert!(!is_reported(&site));
-    site.authservice(BROKER).kill().unwrap();
-    let argv = [&program("x2gobroker-authservice"), "--code-separator=+"];
-    let mut service = site.lab.start(BROKER, "root", "with-codes", &argv).unwrap();
-    service.wait_for_log(&["ready"]).unwrap();
-    assert!(is_reported(&site));
+    let list = |path, password| ask(path, "task=listsessions", password);
+    let gets_key = |profile: &str, password| {
+        let answer = ask(
+            "plain",
+            &format!("task=selectsession&sid={profile}"),
+            password,
+        );
+        assert!(answer.contains("SERVER:"), "{answer}");
+        answer.contains("PRIVATE KEY")
+    };
+    wait_until(|| {
+        let answer = list("plain", "pw-bob+x");
+        Progress::when(answer.contains("usebrokerpass=false"), || answer)
+    });
+    for key in ["usebrokerpass", "usebrokerpassforproxy"] {
+        for (password, value) in [("pw-bob", true), ("pw-bob+x", false)] {
+            for (path, option) in [
+                ("plain", format!("{key}={value}")),
+                ("json", format!("\"{key}\": {value}")),
+            ] {
+                let answer = list(path, password);
+                assert_eq!(answer.matches(&option).count(), 3, "{option}: {answer}");
+            }
+        }
+    }
+    wait_until(|| Progress::when(gets_key("farm", "pw-bob+x"), String::new));
+    assert!(!gets_key("farm", "pw-bob") && !gets_key("typed", "pw-bob+x"));
+
+    let mut client = Desktop::open(&site.lab, Login::new("alice", "Farm"), &["--no-menu"]).unwrap();
+    let code = Phone::default().code(site);
+    client.type_password(&format!("pw-alice+{code}")).unwrap();
+    client.wait_until_seen("XTerm").unwrap();
+
+    set_sshd(
+        site,
+        "KbdInteractiveAuthentication yes",
+        "auth required pam_duo.so",
+    );
+    wait_until(|| Progress::when(!gets_key("farm", "pw-bob+x"), String::new));
+    assert!(gets_key("keyed", "pw-bob+x"));
 }
 
 pub(crate) fn up() -> LabSite {

@@ -123,7 +123,7 @@ fn plain_list(values: PlainValues, file: &str) -> String {
     let (profiles, _) = SessionProfiles::parse_with(values, "profiles", file).unwrap();
     let mut list = String::from("\n");
     for profile in profiles.iter() {
-        profile.write_plain(&mut list, "alice", &profile.host_names, None);
+        profile.write_plain(&mut list, "alice", &profile.host_names, None, false);
         list.push('\n');
     }
     list
@@ -172,7 +172,7 @@ fn user_names_with_domain_are_quoted() {
         let (profiles, _) = SessionProfiles::parse_with(values, "profiles", "[p]\n").unwrap();
         let mut list = String::new();
         let profile = profiles.get("p").unwrap();
-        profile.write_plain(&mut list, user, "s1", None);
+        profile.write_plain(&mut list, user, "s1", None, false);
         assert!(
             list.contains(&format!("\nuser={expected}\nhost=s1\n")),
             "{list}"

@@ -15,7 +15,7 @@ const FILES: [&str; 3] = [
 fn read_by_clients(profiles: &SessionProfiles) -> Settings {
     let mut list = String::new();
     for profile in profiles.iter() {
-        profile.write_plain(&mut list, "alice", &profile.host_names, None);
+        profile.write_plain(&mut list, "alice", &profile.host_names, None, false);
         list.push('\n');
     }
     read(&list)
