@@ -297,5 +297,5 @@ pub(crate) fn has_free_names(section: &str) -> bool {
 }
 
 /// The keys of the agent that could pass for those of a profile.
-const AGENT_KEYS: &str = "help_desk idle_session_limit idle_session_limits keys_expiry keys_from labels notice_program skip_steps \
+pub const AGENT_KEYS: &str = "help_desk idle_session_limit idle_session_limits keys_expiry keys_from labels notice_program skip_steps \
     suspended_session_limit suspended_session_limit_if_full suspended_session_limits suspended_session_notice xpra_starters";

@@ -1,7 +1,7 @@
 //! Man pages of the configuration files, from the tables of keys in the code.
 
 use agent::config::{CONFIG_KEYS, RawConfig};
-use broker::config_keys::{KeyDoc, SECTIONS, SETTINGS};
+use broker::config_keys::{AGENT_KEYS, KeyDoc, SECTIONS, SETTINGS};
 use broker::profiles::reference::{BROKER_KEYS, CLIENT_KEYS};
 
 use super::{limits, notes, roff};
@@ -72,4 +72,22 @@ fn size_limits() -> String {
         .into_iter()
         .map(|limit| format!("- {}: `{}`\n{}", limit.input, limit.most, limit.beyond));
     entries.collect::<Vec<_>>().join("\n\n")
+}
+
+/// The broker does not link the agent, so it has a list of its own.
+#[test]
+fn brokers_know_the_keys_of_the_agent() {
+    // Keys about the host itself, and keys that the broker's files have, too.
+    let others = "advertise agent_program capacity_mhz check_session_owners gossip identity keys keys_socket listen logins \
+        max_sessions names node operators postgres_password_file require_login_proof seeds session_database sessions_socket \
+        state_directory x2gosql";
+    let mut known = Vec::from_iter(
+        AGENT_KEYS
+            .split_whitespace()
+            .chain(others.split_whitespace()),
+    );
+    let mut real = Vec::from_iter(CONFIG_KEYS.iter().map(|(key, _)| *key));
+    known.sort_unstable();
+    real.sort_unstable();
+    assert_eq!(known, real, "correct AGENT_KEYS, or the list in this test");
 }
