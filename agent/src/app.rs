@@ -84,7 +84,7 @@ impl App {
         let board = Board::new(node.as_str(), clock.clone());
         board.report("configuration", warnings);
 
-        let database = SessionDatabase::new(config.session_database.clone(), node.clone());
+        let database = SessionDatabase::new(config.session_database.clone());
         let (inventory, mut poller) = Inventory::build(
             mesh.generation,
             database,

@@ -9,11 +9,11 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use gossip::{SeedCheck, all_seeds};
+use gossip::{SeedCheck, all_seeds, rename_problem};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem, seen_brokers};
-use proto::{Code, Problem, StepResult, remedies};
+use proto::{Code, NodeId, Problem, StepResult, remedies};
 use runtime::distribution::selinux_enforces;
 use runtime::{
     AgentAccount, Board, Checks, Clock, OwnerGroups, Schedule, become_owner, chain_text,
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::listed_names;
 use crate::config::Config;
-use crate::host::sockets;
+use crate::host::{self, sockets};
 use crate::inventory::{Backend, Inventory, PostgresDatabase, PostgresError};
 use crate::keys::Keys;
 use crate::keys::sshd_settings;
@@ -43,6 +43,8 @@ pub(crate) struct Server {
     pub(crate) keys: Option<Keys>,
     pub(crate) runtime: Handle,
     seeds: SeedCheck,
+    /// The name that the host should have.
+    host_name: Option<NodeId>,
 }
 
 impl Server {
@@ -58,7 +60,12 @@ impl Server {
             config.file.identity.clone(),
             clock.clone(),
         );
+        let host_name = match config.file.node.as_deref() {
+            None | Some("") => Some(config.node.clone()),
+            Some(_) => host::name(),
+        };
         Self {
+            host_name,
             config,
             clock,
             shim,
@@ -92,6 +99,8 @@ pub(crate) fn of_agent(server: &Server) -> Checks {
         let server = server.clone();
         checks.add(name, Schedule::NORMAL, move || check(&server));
     }
+    let same = server.clone();
+    checks.add("host name", Schedule::EACH_ROUND, move || host_name(&same));
     let socket = server.config.file.sessions_socket.clone();
     checks.add("socket of users", Schedule::NORMAL, move || {
         Vec::from_iter(missing_socket(&socket))
@@ -110,6 +119,7 @@ pub(crate) fn on_request(server: &Server, times: u32) -> Vec<Problem> {
     // some settings of sshd can be in files that only root can read.
     let mut problems = x2goserver::missing_modules(&server.runtime);
     problems.extend((0..times).flat_map(|_| sshd(server)));
+    problems.extend(host_name(server));
     let steps = Steps::new(&server.config, server.shim.clone());
     server.runtime.block_on(steps.prepare());
     // The agent runs as the owner of its certificate, whatever the name is: it refuses the keys of others.
@@ -155,6 +165,11 @@ pub(crate) async fn report_sessions(inventory: Inventory, board: Board, stop: Ca
             return;
         }
     }
+}
+
+fn host_name(server: &Server) -> Vec<Problem> {
+    let before = server.host_name.as_ref();
+    Vec::from_iter(before.and_then(|before| rename_problem(before, &host::name_as_written())))
 }
 
 fn logind(server: &Server) -> Vec<Problem> {

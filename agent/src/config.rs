@@ -81,7 +81,7 @@ pub struct Problems(Vec<String>);
 /// Defaults that depend on the host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostDefaults {
-    /// Host name.
+    /// Host name, or the one from before a rename.
     pub node: Option<NodeId>,
     /// x2goserver's session database.
     pub session_database: Option<PathBuf>,

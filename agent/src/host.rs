@@ -32,7 +32,13 @@ use tokio::sync::Semaphore;
 
 /// Returns the host name, or none if it is not a valid [`NodeId`].
 pub fn name() -> Option<NodeId> {
-    NodeId::parse(gethostname().ok()?.to_str()?).ok()
+    NodeId::parse(&name_as_written()).ok()
+}
+
+/// Returns the host name as x2goserver writes it into its records. It can change at any time.
+pub(crate) fn name_as_written() -> String {
+    let name = gethostname().unwrap_or_default();
+    name.to_string_lossy().into_owned()
 }
 
 /// Returns the names and addresses by which session profiles may refer to the host `node`, with

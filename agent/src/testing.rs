@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use proto::{Generation, NodeId, SessionId};
+use proto::{Generation, SessionId};
 use runtime::Clock;
 use rusqlite::Connection;
 use tempfile::TempDir;
@@ -47,7 +47,7 @@ impl Server {
         let schema = "CREATE TABLE sessions(session_id, display, uname, server, client, status, \
             init_time, last_time, cookie, agent_pid, gr_port, sound_port)";
         writer.execute_batch(schema).unwrap();
-        let database = SessionDatabase::new(path, NodeId::parse("s1").unwrap());
+        let database = SessionDatabase::new(path);
         let (inventory, poller) =
             Inventory::build(Generation(7), database, folder.path(), max_sessions, clock);
         let stop = CancellationToken::new();

@@ -75,7 +75,7 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 19] = [
+const CHECKS: [(&str, Check); 20] = [
     ("certificate", mesh_certificate),
     ("spare CA", |host| {
         SpareCa::of_this_host().problem(&host.config.mesh.identity)
@@ -95,6 +95,7 @@ const CHECKS: [(&str, Check); 19] = [
         exposed_key(host, &host.config.gateway.tls.as_ref()?.certificate)
     }),
     ("authservice", authservice),
+    ("host name", host_name),
     ("logo", logo),
     ("PAM service", pam_service),
     ("secrets of second factors", factor_secrets),
@@ -198,6 +199,11 @@ fn mesh_certificate(host: &Host) -> Option<Problem> {
         return Some(problem);
     }
     certificate_problem(&mesh.identity, Role::Broker, Some(&mesh.node), &host.clock)
+}
+
+fn host_name(host: &Host) -> Option<Problem> {
+    let mesh = &host.config.mesh;
+    gossip::rename_problem(&mesh.node, &host.origin.host_name).filter(|_| !mesh.is_node_set)
 }
 
 fn https_certificate(host: &Host) -> Option<Problem> {

@@ -166,7 +166,7 @@ const SSH: &[KeyDoc] = &[
 
 #[rustfmt::skip]
 const MESH: &[KeyDoc] = &[
-    key("node", "host name", "the output of hostname", "Name of this broker, as it appears in its certificate."),
+    key("node", "host name", "the output of hostname", "Name of this broker, as it appears in its certificate. A host that is renamed keeps it until the next boot."),
     key("identity", "path", DEFAULT_IDENTITY, "Certificate directory, containing leaf.crt, leaf.key and roots.pem."),
     key("listen", "address[:port]", "[::]:7465", "Address to listen on for connections from other farm members. [::] means all addresses, and 0.0.0.0 all IPv4 addresses."),
     key("advertise", "address[:port]", "the address of listen, or else the current source address of the route to the seeds or other members", "Address that other members connect to."),

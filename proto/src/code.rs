@@ -217,6 +217,9 @@ codes! {
     /// Home directories on a server hang, or are full or read-only.
     HomeUnusable = "home-unusable", Error, stops_logins: true,
         Always("check the file server and the mount, or free some space");
+    /// The host name of a member has changed. After the next boot, the member does not start, unless its configuration sets `node`.
+    HostRenamed = "host-renamed", Warning, stops_logins: false,
+        Always("before the next boot, change it back, or follow \"Renaming a server\" in /usr/share/doc/x2gobroker-common/docs/operate.md");
     /// A connection to a member times out, or there is no route to it.
     HostUnreachable = "host-unreachable", Error, stops_logins: false,
         General("check that this host is up, that it advertises the right address, and that firewalls let its port pass");

@@ -1,5 +1,7 @@
 //! A server that gets another name, as for a directory service, while session profiles have the old one.
 
+mod with_sessions;
+
 use tests::lab::{ClientRelease, HostName};
 use tests::wait::{Progress, wait_until};
 

@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status};
 use tower::util::BoxCloneSyncService;
 
 use crate::farm::user_number;
-use crate::network::{Program, Wires, node};
+use crate::network::{Program, Wires};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -51,7 +51,7 @@ pub(crate) fn start(
         tasks, schedule, ..
     } = &**wires;
     let generation = Generation(milliseconds(clock.since_epoch()));
-    let database = SessionDatabase::new(state.join("unused"), node(host));
+    let database = SessionDatabase::new(state.join("unused"));
     let (inventory, _poller) = Inventory::build(
         generation,
         database,

@@ -163,6 +163,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "known_brokers",
             "config",
             "generation",
+            "name",
             "frame",
             "filter",
             "transport",

@@ -77,9 +77,7 @@ fn client(sandbox: &Sandbox) -> ShimClient {
 #[ignore = "needs root"]
 async fn users_reach_and_end_only_their_own_xpra_sessions() {
     let sandbox = Sandbox::up();
-    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
-    let host = host.trim_end();
-    let socket = |user, display| format!("/home/{user}/.xpra/{host}-{display}");
+    let socket = |user, display| format!("/home/{user}/.xpra/former-name-{display}");
     let mut of_alice = start_session(&sandbox, "alice", 2001, &socket("alice", 50));
     let mut of_bob = start_session(&sandbox, "bob", 2002, &socket("bob", 51));
     // A session of bob that alice may open, and a name for it among her own sockets.

@@ -43,9 +43,13 @@ pub(crate) fn next_generation(state_dir: &Path, clock: &Clock) -> Result<Generat
 
 /// Returns what is left of `pause` since the last start. Blocks.
 pub(crate) fn rest_of_pause(pause: Duration, state_dir: &Path, clock: &Clock) -> Duration {
+    pause.saturating_sub(clock.since_epoch().saturating_sub(last_start(state_dir)))
+}
+
+/// Returns the time of the last start since 1970; zero if there was none. Blocks.
+pub(crate) fn last_start(state_dir: &Path) -> Duration {
     let text = runtime::files::read_optional(&state_dir.join(FILE)).unwrap_or_default();
-    let last_start = Duration::from_millis(text.trim_end().parse().unwrap_or(0));
-    pause.saturating_sub(clock.since_epoch().saturating_sub(last_start))
+    Duration::from_millis(text.trim_end().parse().unwrap_or(0))
 }
 
 const FILE: &str = "gossip-generation";

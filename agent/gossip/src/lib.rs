@@ -58,6 +58,7 @@ mod known_brokers;
 mod member;
 mod mesh;
 mod mtls;
+mod name;
 mod reach;
 mod transport;
 
@@ -71,5 +72,6 @@ pub use known_brokers::{KnownBrokers, all_seeds};
 pub use member::{Member, Members};
 pub use mesh::{Mesh, MeshSetup};
 pub use mtls::MtlsTransport;
+pub use name::{name_since_boot, rename_problem};
 pub use reach::SeedCheck;
 pub use transport::Transport;

@@ -89,6 +89,9 @@ struct Options {
     /// Keep a resume from using the setting that can crash x2goagent. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     raise_defer_level: Option<SessionId>,
+    /// Store a session's cookie for the current host name, if it is missing. The hook also uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    restore_cookie: Option<SessionId>,
     /// Give the input focus back to the active window after a resume. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     restore_focus: Option<SessionId>,
@@ -144,6 +147,10 @@ fn main() -> ExitCode {
             raise_defer_level: Some(session),
             ..
         } => defer::raise_level(&session),
+        Options {
+            restore_cookie: Some(session),
+            ..
+        } => runtime::process::block_on(hook::restore_cookie(&session)),
         Options {
             restore_focus: Some(session),
             ..

@@ -118,10 +118,7 @@ impl Desktop {
                 (session, proxy)
             }
         };
-        session
-            .display
-            .store_cookie(&session.display.authority)
-            .await?;
+        session.display.create_authority()?;
         session.display.set_layout(&request.keyboard).await?;
         presentation.verify_resizes(&session);
         Ok(Self {

@@ -189,7 +189,6 @@ impl Session {
     /// Lets x2goagent listen again. A running session is suspended first.
     pub(super) async fn resume(&mut self, request: &ScreenRequest, folder: &Path) -> Result<()> {
         allow_other_displays(&self.id);
-        self.restore_cookie().await;
         // This command ignores X2GO_CLIENT.
         let line = format!(
             "PATH={SYSTEM_PATH}; {}; {QUIET_PERL} SSH_CLIENT='{} 0 0' {WITH_SHORTCUTS} x2goresume-session {} {} {} {} {}",
@@ -210,16 +209,6 @@ impl Session {
         let port = ports.next().and_then(|port| port.parse().ok());
         self.graphics_port = port.context("x2goresume-session has not resumed the session")?;
         Ok(())
-    }
-
-    /// x2goagent and the desktop's programs need the cookie in the authority file, which the user may have deleted.
-    async fn restore_cookie(&self) {
-        if let Some(authority) = agent_of(&self.id)
-            .as_ref()
-            .and_then(|agent| agent.option("-auth"))
-        {
-            let _or_resume_fails = self.display.store_cookie(authority.as_ref()).await;
-        }
     }
 
     /// Records that the end of nxproxy has suspended the session. x2goserver would need up to two seconds to notice.
@@ -300,11 +289,7 @@ fn print_if_missing(command: &str) -> String {
 }
 
 fn display_in(folder: &Path, number: u32, cookie: &str) -> Option<Display> {
-    Some(Display {
-        number,
-        cookie: u128::from_str_radix(cookie, 16).ok()?.to_be_bytes().into(),
-        authority: folder.join("session-xauth"),
-    })
+    Display::new(number, cookie, folder.join("session-xauth"))
 }
 
 /// Returns the state that x2goagent has last recorded; empty if the session has no folder.

@@ -52,15 +52,14 @@ impl VncServer {
 }
 
 impl Screen {
-    async fn create(folder: &Path) -> Result<Self> {
+    fn create(folder: &Path) -> Result<Self> {
         let mut display = Display {
             number: fastrand::u32(DISPLAYS),
             cookie: vec![0; 16],
             authority: folder.join("xauth"),
         };
         fs::File::open("/dev/urandom")?.read_exact(&mut display.cookie)?;
-        fs::write(&display.authority, "")?;
-        display.store_cookie(&display.authority).await?;
+        display.create_authority()?;
         Ok(Self {
             display,
             vnc_socket: folder.join("vnc"),
@@ -76,7 +75,7 @@ impl Screen {
 async fn start_on_free_display(request: &ScreenRequest, folder: &Path) -> Result<(Screen, Child)> {
     let log = folder.join("vnc.log");
     for _ in 0..MAX_STARTS {
-        let screen = Screen::create(folder).await?;
+        let screen = Screen::create(folder)?;
         let mut server = server_command(request, &screen);
         server.stderr(fs::File::create(&log)?);
         let mut process = server.spawn().context("TigerVNC can't be started")?;

@@ -4,7 +4,7 @@
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -110,6 +110,15 @@ pub(crate) fn title_of(x: &RustConnection, window: Window) -> Result<String> {
 }
 
 impl Display {
+    /// Takes the cookie as x2goserver writes it.
+    pub(crate) fn new(number: u32, cookie: &str, authority: PathBuf) -> Option<Self> {
+        Some(Self {
+            number,
+            cookie: u128::from_str_radix(cookie, 16).ok()?.to_be_bytes().into(),
+            authority,
+        })
+    }
+
     /// Looks up a display in the user's authority file.
     pub(crate) fn of_user(name: &str) -> Result<Self> {
         let number = name.trim_start_matches(':').parse()?;
@@ -133,11 +142,10 @@ impl Display {
             let socket = UnixStream::connect_addr(&SocketAddr::from_abstract_name(&path)?)
                 .or_else(|_| UnixStream::connect(&path))?;
             let (stream, _address) = DefaultStream::from_unix_stream(socket)?;
-            let method = b"MIT-MAGIC-COOKIE-1".to_vec();
             anyhow::Ok(RustConnection::connect_to_stream_with_auth_info(
                 stream,
                 0,
-                method,
+                METHOD.to_vec(),
                 self.cookie.clone(),
             )?)
         };
@@ -152,14 +160,42 @@ impl Display {
         command
     }
 
-    /// Adds the cookie to an authority file that lacks it. It is no argument, since all users can read those.
-    pub(crate) async fn store_cookie(&self, authority: &Path) -> Result<()> {
-        let cookie = runtime::hex(&self.cookie);
-        if runtime::hex(&std::fs::read(authority).unwrap_or_default()).contains(&cookie) {
+    /// Writes an authority file of our own, in a private folder. Its second entry holds under any host name, so it outlasts
+    /// a rename.
+    pub(crate) fn create_authority(&self) -> Result<()> {
+        let entries = [
+            self.entry(LOCAL_FAMILY, gethostname()?.as_encoded_bytes())?,
+            self.entry(WILD_FAMILY, b"")?,
+        ];
+        std::fs::write(&self.authority, entries.concat()).context("the cookie can't be stored")
+    }
+
+    /// Returns an entry of an authority file, in which each field follows its length.
+    fn entry(&self, family: u16, host: &[u8]) -> Result<Vec<u8>> {
+        let mut entry = family.to_be_bytes().to_vec();
+        for field in [
+            host,
+            self.number.to_string().as_bytes(),
+            METHOD,
+            &self.cookie,
+        ] {
+            entry.extend(u16::try_from(field.len())?.to_be_bytes());
+            entry.extend(field);
+        }
+        Ok(entry)
+    }
+
+    /// Adds the cookie to the user's authority file, if that lacks it, or has it only under a former host name. It is no
+    /// argument, since all users can read those.
+    pub(crate) async fn add_to_authority(&self) -> Result<()> {
+        let entry = self.entry(LOCAL_FAMILY, gethostname()?.as_encoded_bytes())?;
+        let stored = std::fs::read(&self.authority).unwrap_or_default();
+        if stored.windows(entry.len()).any(|part| part == entry) {
             return Ok(());
         }
+        let cookie = runtime::hex(&self.cookie);
         let mut xauth = command("xauth");
-        xauth.arg("-f").arg(authority).args(["source", "-"]);
+        xauth.arg("-f").arg(&self.authority).args(["source", "-"]);
         let line = format!("add {} . {cookie}\n", self.name());
         run(xauth, line.as_bytes()).await.map(drop)
     }
@@ -180,3 +216,8 @@ impl Display {
         fallback.context("no keyboard layout can be set")
     }
 }
+
+const METHOD: &[u8] = b"MIT-MAGIC-COOKIE-1";
+/// See Xauth.h.
+const LOCAL_FAMILY: u16 = 256;
+const WILD_FAMILY: u16 = 65535;

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::IoSlice;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd, RawFd};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
@@ -22,28 +22,15 @@ use shim::Refusal;
 use shim::error::{IO_ERROR, UNAVAILABLE};
 use shim::request::Display;
 use shim::target::Target;
-use shim::xpra::{display_at, listening, sockets};
+use shim::xpra::{listening, sockets};
 
 use crate::privileges::Dropped;
 use crate::process_state::failed;
 
 /// Returns the displays of the user's sessions, one in each line.
 pub(crate) fn list(dropped: &Dropped, target: &Target) -> Result<String, Refusal> {
-    let host = host_name()?;
-    let all = fs::read(SOCKETS).map_err(failed("reading the list of sockets"))?;
-    let all = String::from_utf8_lossy(&all);
-    let mut displays = BTreeSet::new();
-    for path in listening(&all) {
-        // Another user can listen at such a path in another mount namespace.
-        if let Some(display) = display_at(path)
-            && sockets(target.account(), &host, display)
-                .iter()
-                .any(|own| own == path)
-            && belongs_to_user(path, dropped)
-        {
-            displays.insert(display.number());
-        }
-    }
+    let sockets = own_sockets(dropped, target)?;
+    let displays = BTreeSet::from_iter(sockets.iter().map(|(display, _)| display.number()));
     Ok(displays
         .iter()
         .map(|display| format!("{display}\n"))
@@ -124,11 +111,8 @@ fn open(
 ) -> Result<(OwnedFd, UnixCredentials), Refusal> {
     set_no_new_privs().map_err(failed("no new privileges"))?;
     let mut problem = no_session();
-    for path in sockets(target.account(), &host_name()?, display) {
-        // Others can create sockets below /tmp, and let us wait there.
-        if !belongs_to_user(&path, dropped) {
-            continue;
-        }
+    let sockets = own_sockets(dropped, target)?;
+    for (_, path) in sockets.into_iter().filter(|(found, _)| *found == display) {
         match connect(&path) {
             // The process must belong to the user, too: users can give others write access to the folders.
             Ok((session, server)) if server.uid() == dropped.user() => {
@@ -147,14 +131,16 @@ fn open(
     Err(problem)
 }
 
-fn host_name() -> Result<String, Refusal> {
-    let name =
-        fs::read_to_string("/proc/sys/kernel/hostname").map_err(failed("reading the host name"))?;
-    Ok(name.trim_end().to_owned())
-}
-
-fn belongs_to_user(path: &Path, dropped: &Dropped) -> bool {
-    fs::metadata(path).is_ok_and(|file| file.uid() == dropped.user())
+fn own_sockets(dropped: &Dropped, target: &Target) -> Result<Vec<(Display, PathBuf)>, Refusal> {
+    let all = fs::read(SOCKETS).map_err(failed("reading the list of sockets"))?;
+    let all = String::from_utf8_lossy(&all);
+    let found = sockets(target.account(), &Vec::from_iter(listening(&all)));
+    // Another user can listen at such a path below /tmp, or in another mount namespace.
+    let is_own = |path: &Path| fs::metadata(path).is_ok_and(|file| file.uid() == dropped.user());
+    let own = found.into_iter().filter(|(_, path)| is_own(path));
+    Ok(own
+        .map(|(display, path)| (display, path.to_owned()))
+        .collect())
 }
 
 fn no_session() -> Refusal {

@@ -38,25 +38,26 @@ pub fn folder_without_login(user: u32) -> String {
     format!("/tmp/runtime-{user}")
 }
 
-/// Returns the paths at which an xpra session of this user can listen. Those of xpra 3 end with
-/// `HOST-DISPLAY`. Xpra 6 also listens at `DISPLAY/socket`.
-pub fn sockets(account: &Account, host: &str, display: Display) -> Vec<PathBuf> {
+/// Returns the sockets of this user's xpra sessions among the `listening` ones, with their displays. Those outside the home
+/// come first.
+///
+/// Those of xpra 3 end with `HOST-DISPLAY`, where any host will do, since it may have been renamed. Xpra 6 also listens at
+/// `DISPLAY/socket`.
+pub fn sockets<'a>(account: &Account, listening: &[&'a Path]) -> Vec<(Display, &'a Path)> {
     let folders = [
-        format!("/run/user/{}", account.user),
-        folder_without_login(account.user),
+        PathBuf::from(format!("/run/user/{}/xpra", account.user)),
+        Path::new(&folder_without_login(account.user)).join("xpra"),
+        account.home.join(".xpra"),
     ];
-    let display = display.number();
-    folders
-        .iter()
-        .flat_map(|folder| {
-            [
-                format!("{folder}/xpra/{display}/socket"),
-                format!("{folder}/xpra/{host}-{display}"),
-            ]
+    let in_folder = |folder: PathBuf| {
+        listening.iter().filter_map(move |&path| {
+            let display = display_at(path)?;
+            let is_inside = path.parent() == Some(&folder)
+                || path == folder.join(format!("{}/socket", display.number()));
+            is_inside.then_some((display, path))
         })
-        .map(PathBuf::from)
-        .chain([account.home.join(format!(".xpra/{host}-{display}"))])
-        .collect()
+    };
+    folders.into_iter().flat_map(in_folder).collect()
 }
 
 /// Returns the display of the session that listens at this path.
@@ -90,7 +91,7 @@ const LISTENING: &str = "00010000";
 
 #[cfg(test)]
 mod tests {
-    use std::path::{Path, PathBuf};
+    use std::path::Path;
 
     use super::{display_at, listening, sockets, start_arguments};
     use crate::request::{Display, Message};
@@ -116,21 +117,26 @@ mod tests {
     }
 
     #[test]
-    fn sockets_belong_to_the_user_and_display() {
-        let account = alice();
-        let display = Display::parse(b"50").unwrap();
-        // As found with xpra 3.1.3 and 6.5.5.
-        let expected = [
+    fn sockets_belong_to_the_user_under_any_host_name() {
+        // The first five were found with xpra 3.1.3 and 6.5.5.
+        let own = [
             "/run/user/2001/xpra/50/socket",
             "/run/user/2001/xpra/s1-50",
             "/tmp/runtime-2001/xpra/50/socket",
             "/tmp/runtime-2001/xpra/s1-50",
             "/home/alice/.xpra/s1-50",
+            "/home/alice/.xpra/former-name-50",
         ];
-        assert_eq!(
-            sockets(&account, "s1", display),
-            expected.map(PathBuf::from)
-        );
+        let others = [
+            "/run/user/2002/xpra/s1-50",
+            "/run/user/2001/xpra/clients/s1-50",
+            "/home/alice/.xpra/../../bob/.xpra/s1-50",
+            "/home/bob/.xpra/s1-50",
+        ];
+        let listening = Vec::from_iter(others.iter().chain(&own).map(Path::new));
+        let display = Display::parse(b"50").unwrap();
+        let expected = own.map(|path| (display, Path::new(path)));
+        assert_eq!(sockets(&alice(), &listening), expected);
     }
 
     #[test]

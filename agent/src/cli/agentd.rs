@@ -242,6 +242,7 @@ fn read_config(cli: &Cli) -> anyhow::Result<(Config, Vec<Problem>)> {
         // The file may be for another host, which has x2goserver.
         host.session_database.get_or_insert_default();
     }
+    host.node = gossip::name_since_boot(&raw.identity, &raw.state_directory).or(host.node);
     let mut config = raw
         .check(host)
         .with_context(|| cli.config.display().to_string())?;

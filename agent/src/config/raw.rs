@@ -51,8 +51,8 @@ macro_rules! keys {
 }
 
 keys! {
-    /// Host name of this X2Go server, as it appears in session records. The certificate must be
-    /// issued for this name. Default: the output of `hostname`.
+    /// Name of this X2Go server in the farm. The certificate must be issued for this name. Default: the
+    /// output of `hostname`. If that changes, the agent keeps the name in its certificate until the next boot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String> = None,
     /// Certificate directory, containing leaf.crt, leaf.key and roots.pem.

@@ -43,10 +43,11 @@ impl Poller {
         database: SessionDatabase,
         requests: thread_mpsc::Receiver<PollRequest>,
     ) -> Self {
+        let owners = inventory.owners();
         Self {
-            processes: SessionProcesses::new(inventory.owners()),
+            source: SessionSource::new(database, owners.keys().cloned().collect()),
+            processes: SessionProcesses::new(owners),
             inventory,
-            source: SessionSource::new(database),
             has_rows: false,
             requests,
             warned: None,

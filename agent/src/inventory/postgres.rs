@@ -10,13 +10,14 @@
 mod connection;
 mod pgpass;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use proto::{NodeId, SessionRecord, Username};
+use proto::{NodeId, SessionId, SessionRecord, Username};
 use tokio::runtime::Handle;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Row, Statement};
@@ -42,11 +43,21 @@ pub struct PostgresAccess {
 pub struct PostgresDatabase {
     server: PostgresServer,
     access: PostgresAccess,
+    own: OwnRows,
     reader: Option<Reader>,
     next_poll: Option<Instant>,
     /// Time until the next poll, after a success or a failure.
     pause: Duration,
     shortage: Option<i64>,
+}
+
+/// Selects the rows that may belong to this server. A row keeps the name that its host had when the session started.
+#[derive(Debug)]
+struct OwnRows {
+    /// The name of this server, and each host name that this process has seen. Only root can add one.
+    names: BTreeSet<String>,
+    /// Sessions that an earlier process has found here, perhaps under other names.
+    earlier: Vec<String>,
 }
 
 /// Why the sessions can't be read.
@@ -72,7 +83,12 @@ pub enum PostgresError {
 impl PostgresDatabase {
     /// Creates a reader of the database on `server`.
     pub fn new(server: PostgresServer, access: PostgresAccess) -> Self {
+        let names = [access.node.as_str(), access.node.short()];
         Self {
+            own: OwnRows {
+                names: names.map(str::to_owned).into(),
+                earlier: Vec::new(),
+            },
             server,
             access,
             reader: None,
@@ -80,6 +96,13 @@ impl PostgresDatabase {
             pause: INTERVAL,
             shortage: None,
         }
+    }
+
+    /// Also reads these sessions, whichever server their rows name.
+    #[must_use]
+    pub fn with_earlier(mut self, sessions: &[SessionId]) -> Self {
+        self.own.earlier = sessions.iter().map(ToString::to_string).collect();
+        self
     }
 
     /// Returns the server of the database.
@@ -99,6 +122,10 @@ impl PostgresDatabase {
         now: Instant,
         is_requested: bool,
     ) -> Result<Option<Reading>, PostgresError> {
+        let host_name = nix::unistd::gethostname().ok();
+        self.own
+            .names
+            .extend(host_name.and_then(|name| name.into_string().ok()));
         let is_due = self.next_poll.is_none_or(|at| at <= now);
         // Logins must not cause more attempts to connect.
         let skips_pause = is_requested && self.reader.is_some();
@@ -134,7 +161,7 @@ impl PostgresDatabase {
             _ => Reader::connect(&self.server, &self.access).await?,
         };
         let began = tokio::time::Instant::now();
-        let reading = reader.read(&self.access.node).await?;
+        let reading = reader.read(&mut self.own).await?;
         self.pause = match &reading {
             Some(_) => (began.elapsed() * READ_SHARE).clamp(INTERVAL, MAX_PAUSE),
             None => INTERVAL,
@@ -178,8 +205,6 @@ struct Reader {
     sessions_query: Statement,
     /// The ID of the snapshot that was read last.
     last_snapshot: String,
-    /// The values that the column `server` may have for this server.
-    names: Vec<String>,
 }
 
 impl Reader {
@@ -204,21 +229,17 @@ impl Reader {
         let free: i64 = client.query_one(FREE_CONNECTIONS, &[]).await?.try_get(0)?;
         let snapshot_query = client.prepare(SNAPSHOT).await?;
         let sessions_query = client.prepare(SESSIONS).await?;
-        let mut names = vec![access.node.to_string(), access.node.short().to_owned()];
-        let hostname = nix::unistd::gethostname().ok();
-        names.extend(hostname.and_then(|name| name.into_string().ok()));
         Ok(Self {
             connection,
             n_free: free,
             snapshot_query,
             sessions_query,
             last_snapshot: String::new(),
-            names,
         })
     }
 
     /// Returns the sessions if anything was committed since the last call.
-    async fn read(&mut self, node: &NodeId) -> Result<Option<Reading>, PostgresError> {
+    async fn read(&mut self, own: &mut OwnRows) -> Result<Option<Reading>, PostgresError> {
         let client = &self.connection.client;
         let snapshot: String = client
             .query_one(&self.snapshot_query, &[])
@@ -227,7 +248,10 @@ impl Reader {
         if snapshot == self.last_snapshot {
             return Ok(None);
         }
-        let rows = client.query(&self.sessions_query, &[&self.names]).await?;
+        let names = Vec::from_iter(&own.names);
+        let rows = client
+            .query(&self.sessions_query, &[&names, &own.earlier])
+            .await?;
         let mut reading = Reading::default();
         // There is a first row even without sessions.
         if let Some(first) = rows.first() {
@@ -243,19 +267,24 @@ impl Reader {
                 // The row of a server without sessions.
                 None => {}
                 Some(nth) if nth > MAX_OF_USER => reading.add(Err(Skip::TooMany)),
-                Some(_) => reading.add(record(row, node)),
+                Some(_) => reading.add(record(row)),
             }
         }
+        // Usually none is left, which keeps the query cheap.
+        own.earlier.retain(|id| {
+            let mut sessions = reading.sessions.iter();
+            sessions.any(|it| it.id.as_str() == id && !own.names.contains(&it.server))
+        });
         Ok(Some(reading))
     }
 }
 
-fn record(row: &Row, node: &NodeId) -> Result<SessionRecord, Skip> {
+fn record(row: &Row) -> Result<SessionRecord, Skip> {
     let column = |name| {
         row.try_get::<_, Option<String>>(name)
             .or(Err(Skip::Invalid(name)))
     };
-    let record = parse_row(node, column)?;
+    let record = parse_row(column)?;
     let creator = column("creator_id")?.unwrap_or_default();
     let writer = creator.strip_prefix("x2gouser_").unwrap_or_default();
     // Sessions that show a desktop are written by the user of the desktop.
@@ -316,7 +345,8 @@ const SESSIONS: &str = "SELECT txid_current_snapshot()::text AS snapshot, \
             to_char(init_time, 'YYYY-MM-DD\"T\"HH24:MI:SS') AS started_at, \
             to_char(last_time, 'YYYY-MM-DD\"T\"HH24:MI:SS') AS last_seen_at, \
             row_number() OVER (PARTITION BY creator_id ORDER BY session_id) AS nth_of_creator \
-        FROM public.sessions WHERE server = ANY($1) AND status NOT IN ('T', 'F') \
+        FROM public.sessions WHERE (server = ANY($1) OR session_id = ANY($2)) \
+            AND status NOT IN ('T', 'F') \
             AND octet_length(session_id) <= 500 AND octet_length(uname) <= 500 \
     ) AS own ON own.nth_of_creator <= 201 \
     ORDER BY own.session_id LIMIT 10001";

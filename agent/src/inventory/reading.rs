@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::{NodeId, Secret, SessionId, SessionRecord, SessionState, Username};
+use proto::{Secret, SessionId, SessionRecord, SessionState, Username};
 use time::PrimitiveDateTime;
 use time::macros::format_description;
 
@@ -39,8 +39,6 @@ pub enum Skip {
     /// The session has ended, or has no process yet. In the second case, its user has a reservation if
     /// a broker placed it.
     NotRunning,
-    /// The session belongs to another server, for example in a copied database.
-    Foreign,
     /// The database account of another user has written the row.
     Forged,
     UnknownState,
@@ -91,8 +89,9 @@ pub(super) fn age(time: &str, local_now: i64) -> Option<u64> {
 /// Checks a row of the table `sessions`. `column` returns the value of a column as text, or none
 /// if it is null. The columns `started_at` and `last_seen_at` have local times in the format of
 /// x2golistsessions, or null if they are invalid.
+///
+/// The column `server` proves nothing, since a host can be renamed. The kernel tells which sessions run here.
 pub(super) fn parse_row(
-    node: &NodeId,
     column: impl Fn(&'static str) -> Result<Option<String>, Skip>,
 ) -> Result<SessionRecord, Skip> {
     let row = Row { column };
@@ -103,9 +102,6 @@ pub(super) fn parse_row(
         _ => return Err(Skip::UnknownState),
     };
     let server = row.required("server")?;
-    if !is_this_node(&server, node) {
-        return Err(Skip::Foreign);
-    }
     let id = SessionId::parse(&row.required("session_id")?).or(Err(Skip::Invalid("session_id")))?;
     if id.is_xpra() {
         // A row must not replace an xpra session.
@@ -141,19 +137,6 @@ pub(super) fn parse_row(
         sshfs_port: row.number("fs_port")?,
         tekictrl_and_tekidata_ports: control_port.zip(data_port),
     })
-}
-
-/// Returns whether `server` is the full or short name of this server.
-fn is_this_node(server: &str, node: &NodeId) -> bool {
-    let Ok(server) = NodeId::parse(server) else {
-        return false;
-    };
-    let both_are_full = server.as_str().contains('.') && node.as_str().contains('.');
-    if both_are_full {
-        server == *node
-    } else {
-        server.short() == node.short()
-    }
 }
 
 /// Checks the values of a row.

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
+use proto::SessionId;
+
 use super::backend::{Backend, BackendError};
 use super::postgres::{PostgresAccess, PostgresDatabase, PostgresError};
 use super::reading::Reading;
@@ -15,6 +17,8 @@ pub(super) struct SessionSource {
     /// x2goserver's settings, which select the database. Without them, it is always SQLite.
     pub(super) settings: Option<(PathBuf, PostgresAccess)>,
     postgres: Option<PostgresDatabase>,
+    /// The sessions that an earlier agent process has found here.
+    earlier: Vec<SessionId>,
 }
 
 /// Why the sessions can't be read.
@@ -32,11 +36,12 @@ pub(super) enum SourceError {
 }
 
 impl SessionSource {
-    pub(super) fn new(database: SessionDatabase) -> Self {
+    pub(super) fn new(database: SessionDatabase, earlier: Vec<SessionId>) -> Self {
         Self {
             sqlite: database,
             settings: None,
             postgres: None,
+            earlier,
         }
     }
 
@@ -59,7 +64,7 @@ impl SessionSource {
                 self.sqlite.forget();
                 let database = match self.postgres.take() {
                     Some(known) if *known.server() == server => known,
-                    _ => PostgresDatabase::new(server, access.clone()),
+                    _ => PostgresDatabase::new(server, access.clone()).with_earlier(&self.earlier),
                 };
                 let database = self.postgres.insert(database);
                 Ok(database.poll(now, is_requested)?)
@@ -93,8 +98,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = |name| folder.path().join(name);
         let node = NodeId::parse("s1").unwrap();
-        let database = SessionDatabase::new(path("missing"), node.clone());
-        let mut source = SessionSource::new(database);
+        let database = SessionDatabase::new(path("missing"));
+        let mut source = SessionSource::new(database, Vec::new());
         let access = PostgresAccess {
             node,
             password_file: path("password"),

@@ -15,7 +15,6 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use proto::NodeId;
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, OpenFlags};
 
@@ -29,7 +28,6 @@ pub use error::{DatabaseError, Locker};
 #[derive(Debug)]
 pub struct SessionDatabase {
     path: PathBuf,
-    node: NodeId,
     /// The database as it was last read. None if the next poll must read it.
     seen: Option<Fingerprint>,
     /// Since when the database has been locked or unfinished, and its header at that time.
@@ -37,11 +35,10 @@ pub struct SessionDatabase {
 }
 
 impl SessionDatabase {
-    /// Creates a reader of the database at `path` for the sessions of `node`.
-    pub fn new(path: PathBuf, node: NodeId) -> Self {
+    /// Creates a reader of the database at `path`.
+    pub fn new(path: PathBuf) -> Self {
         Self {
             path,
-            node,
             seen: None,
             blocked: None,
         }
@@ -101,16 +98,13 @@ impl SessionDatabase {
 
     fn read(&self, fingerprint: &Fingerprint) -> Result<Reading, DatabaseError> {
         if fingerprint.size() <= MAX_BYTES
-            && let Some(reading) =
-                self.in_transaction(fingerprint, |database| rows::read_all(database, &self.node))?
+            && let Some(reading) = self.in_transaction(fingerprint, rows::read_all)?
         {
             return Ok(reading);
         }
         // Outside of a transaction, since it can take longer than x2goserver waits for the lock.
         let ids = claimed_sessions()?;
-        self.in_transaction(fingerprint, |database| {
-            rows::read_only(database, &self.node, &ids)
-        })
+        self.in_transaction(fingerprint, |database| rows::read_only(database, &ids))
     }
 
     fn in_transaction<T>(

@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use proto::{AtDeadline, Deadline, Drain, Generation, NodeId, Readiness, Username};
+use proto::{AtDeadline, Deadline, Drain, Generation, Readiness, Username};
 use runtime::{Clock, UnixTime};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -17,7 +17,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Starts the inventory of an agent process. There are no sessions.
 fn start(state_directory: &Path, clock: &Clock) -> Inventory {
     let path = state_directory.join("x2go_sessions");
-    let database = SessionDatabase::new(path, NodeId::parse("s1").unwrap());
+    let database = SessionDatabase::new(path);
     let clock = clock.clone();
     let (inventory, _) = Inventory::build(Generation(7), database, state_directory, None, clock);
     inventory.apply_reading(Reading::default());

@@ -10,10 +10,10 @@ use agent::inventory::{
     PostgresAccess, PostgresDatabase, PostgresError, PostgresServer, PostgresTls, Reading,
     SessionDatabase, Skip,
 };
-use proto::{NodeId, Session, SessionState};
+use proto::{NodeId, Session, SessionId, SessionState};
 use tempfile::TempDir;
 use tests::postgres::Postgres;
-use tests::process::{Process, command};
+use tests::process::{Process, command, run};
 use tests::wait::{Progress, TIMEOUT, now, wait_until};
 use tokio::runtime::Runtime;
 
@@ -160,6 +160,45 @@ fn sessions_of_this_server_are_read_whenever_they_change() {
     fs::set_permissions(fixture.path("password"), public).unwrap();
     let refused = fixture.database(PostgresTls::Off).poll(now(), false);
     assert!(matches!(refused, Err(PostgresError::PublicPassword { .. })));
+}
+
+#[test]
+#[ignore = "needs root and PostgreSQL"]
+fn renamed_server_reads_its_own_rows_and_no_others() {
+    // The test repeats itself with a host name of its own.
+    if std::env::var_os("HAS_OWN_HOST_NAME").is_none() {
+        let mut again = command("unshare");
+        again.env("HAS_OWN_HOST_NAME", "1").arg("--uts");
+        again.arg(std::env::current_exe().unwrap());
+        let said = run(again.args(["--ignored", "renamed_server_reads_its_own"])).unwrap();
+        return assert!(said.contains(" 1 passed"), "{said}");
+    }
+    let fixture = Fixture::start(&[]);
+    let rename = |name: &str| nix::unistd::sethostname(name).unwrap();
+    let displays = |database: &mut PostgresDatabase| {
+        Vec::from_iter(next(database).sessions.iter().map(|it| it.display))
+    };
+    rename("s1");
+    fixture.add("alice", "alice", "s1", 50, 'S');
+    fixture.add("bob", "bob", "s2", 60, 'S');
+    let mut database = fixture.database(PostgresTls::Off);
+    assert_eq!(displays(&mut database), [50]);
+    for (name, display, expected) in [
+        ("Desk7", 51, &[50, 51][..]),
+        ("s1.example.org", 52, &[50, 51, 52]),
+        ("s1", 53, &[50, 51, 52, 53]),
+    ] {
+        rename(name);
+        fixture.add("alice", "alice", name, display, 'R');
+        assert_eq!(displays(&mut database), expected, "{name}");
+    }
+
+    let earlier = SessionId::parse("alice-51-1797520000_stDXFCE_dp24").unwrap();
+    let mut restarted = fixture.database(PostgresTls::Off).with_earlier(&[earlier]);
+    for display in [61, 62] {
+        fixture.add("bob", "bob", "Desk7", display, 'R');
+        assert_eq!(displays(&mut restarted), [50, 51, 53]);
+    }
 }
 
 #[test]
@@ -473,6 +512,6 @@ fn published(reading: &Reading) -> Vec<Session> {
 }
 
 fn sqlite_reading(path: &Path) -> Reading {
-    let mut database = SessionDatabase::new(path.to_owned(), NodeId::parse("s1").unwrap());
+    let mut database = SessionDatabase::new(path.to_owned());
     database.poll(now()).unwrap().unwrap()
 }

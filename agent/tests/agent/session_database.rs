@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use agent::inventory::{DatabaseError, Locker, Reading, SessionDatabase};
-use proto::{NodeId, SessionRecord, SessionState};
+use proto::{SessionRecord, SessionState};
 use rusqlite::Connection;
 
 const SCHEMA: &str = include_str!("../../../tests/golden/x2goserver-sqlite.sql");
@@ -198,7 +198,7 @@ fn database(folder: &Path) -> PathBuf {
 }
 
 fn reader(path: &Path) -> SessionDatabase {
-    SessionDatabase::new(path.to_owned(), NodeId::parse("s1").unwrap())
+    SessionDatabase::new(path.to_owned())
 }
 
 fn now() -> Instant {

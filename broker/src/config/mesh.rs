@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use gossip::name_since_boot;
 use pki::LEAF_CERTIFICATE;
 use proto::NodeId;
 
@@ -16,6 +17,8 @@ use crate::placement::CapacityBounds;
 pub struct MeshConfig {
     /// Its name, which must match its certificate.
     pub node: NodeId,
+    /// Whether the configuration sets that name.
+    pub(crate) is_node_set: bool,
     /// Directory of its certificate, key and trust bundle.
     pub identity: PathBuf,
     /// The address to listen on for other members.
@@ -53,10 +56,15 @@ impl MeshConfig {
     pub(super) fn build(raw: &mut RawConfig<'_>) -> Self {
         let listen = raw.address("mesh", "listen");
         let memory_mb = raw.parse("mesh", "max-server-memory", super::units::megabytes);
+        let identity = PathBuf::from(raw.text("mesh", "identity"));
+        let state_directory = PathBuf::from(raw.text("mesh", "state-directory"));
+        let is_node_set = raw.entry("mesh", "node").is_some();
+        let kept = (!is_node_set).then(|| name_since_boot(&identity, &state_directory));
         Self {
-            identity: raw.text("mesh", "identity").into(),
-            state_directory: raw.text("mesh", "state-directory").into(),
-            node: node(raw),
+            identity,
+            state_directory,
+            is_node_set,
+            node: kept.flatten().unwrap_or_else(|| node(raw)),
             listen,
             advertise: advertise(raw, listen.port()),
             seeds: raw.list("mesh", "seeds", member),

@@ -137,9 +137,8 @@ fn check_request(request: &Request, content: &[u8]) {
             assert!(added.iter().all(is_allowed));
         }
         Task::IdleTime(display) | Task::ConnectXpra(display) | Task::TerminateXpra(display) => {
-            for socket in xpra::sockets(&alice(), "s1", *display) {
-                assert_eq!(xpra::display_at(&socket), Some(*display));
-            }
+            let path = format!("/home/alice/.xpra/s1-{}", display.number());
+            assert_eq!(xpra::display_at(path.as_ref()), Some(*display));
         }
         Task::AddKey(line, file) | Task::RemoveKey(line, file) => {
             check_key_line(line, content);

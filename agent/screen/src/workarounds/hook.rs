@@ -16,6 +16,23 @@ use tokio::time::{Instant, sleep};
 use super::nx_options::NxOptions;
 use crate::commands::{RUN_TIMEOUT, command, internal_command, run};
 use crate::processes::{Process, folder_of_process, own_processes, parent_of, processes_of};
+use crate::session::agent_of;
+use crate::x11::Display;
+
+/// Puts the session's cookie back into the user's authority file, where x2goagent and the session's programs look for it.
+///
+/// Symptom: no resume after the user has deleted that file, or the host has been renamed. Affects x2goserver 4.1.0.3 and 4.1.0.6.
+pub(crate) async fn restore_cookie(session: &SessionId) -> Result<()> {
+    let display = || {
+        let (options, agent) = (NxOptions::read_any(session)?, agent_of(session)?);
+        let authority = agent.option("-auth")?.into();
+        Display::new(options.display, options.get("cookie")?, authority)
+    };
+    match display() {
+        Some(display) => display.add_to_authority().await,
+        None => Ok(()),
+    }
+}
 
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use proto::{NodeId, SessionId};
+use proto::SessionId;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, ErrorCode, Row};
 
 use super::error::DatabaseError;
 use crate::inventory::reading::{MAX_OF_USER, MAX_ROWS, Reading, Skip, parse_row};
 
-/// Reads all sessions of `node`. None if the table exceeds a limit.
-pub(super) fn read_all(
-    connection: &Connection,
-    node: &NodeId,
-) -> Result<Option<Reading>, DatabaseError> {
+/// Reads all sessions. None if the table exceeds a limit.
+pub(super) fn read_all(connection: &Connection) -> Result<Option<Reading>, DatabaseError> {
     check_table(connection)?;
     check_columns(connection)?;
     let count =
@@ -23,7 +20,7 @@ pub(super) fn read_all(
     }
     let mut reading = Reading::default();
     let mut statement = connection.prepare(&format!("{QUERY} ORDER BY session_id"))?;
-    match add_rows(&mut reading, node, statement.query([])?) {
+    match add_rows(&mut reading, statement.query([])?) {
         Err(error) if is_too_long(&error) => return Ok(None),
         added => added?,
     }
@@ -38,7 +35,6 @@ pub(super) fn read_all(
 /// Reads these sessions by their primary key, which takes the same time in a table of any size.
 pub(super) fn read_only(
     connection: &Connection,
-    node: &NodeId,
     ids: &[SessionId],
 ) -> Result<Reading, DatabaseError> {
     check_table(connection)?;
@@ -47,7 +43,7 @@ pub(super) fn read_only(
     reading.add(Err(Skip::TooMany));
     let mut statement = connection.prepare(&format!("{QUERY} AND session_id = ?1 LIMIT 1"))?;
     for id in ids {
-        match add_rows(&mut reading, node, statement.query([id.as_str()])?) {
+        match add_rows(&mut reading, statement.query([id.as_str()])?) {
             Err(error) if is_too_long(&error) => {}
             added => added?,
         }
@@ -55,14 +51,10 @@ pub(super) fn read_only(
     Ok(reading)
 }
 
-fn add_rows(
-    reading: &mut Reading,
-    node: &NodeId,
-    mut rows: rusqlite::Rows<'_>,
-) -> rusqlite::Result<()> {
+fn add_rows(reading: &mut Reading, mut rows: rusqlite::Rows<'_>) -> rusqlite::Result<()> {
     while let Some(row) = rows.next()? {
         reading.utc_offset = row.get(UTC_OFFSET).unwrap_or(0);
-        reading.add(parse_row(node, |name| column(row, name)));
+        reading.add(parse_row(|name| column(row, name)));
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use proto::{NodeId, SessionState};
+use proto::SessionState;
 use rusqlite::{Connection, params};
 use tempfile::TempDir;
 
@@ -34,8 +34,7 @@ impl Fixture {
     fn empty() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x2go sessions?#%41");
-        let node = NodeId::parse("s1").unwrap();
-        let database = SessionDatabase::new(path.clone(), node);
+        let database = SessionDatabase::new(path.clone());
         let start = tokio::time::Instant::now().into_std();
         Self {
             _folder: folder,
@@ -159,10 +158,8 @@ fn invalid_rows_are_skipped_and_other_column_types_accepted() {
         ("status = 'F'", false),
         ("status = 'X'", false),
         ("status = ''", false),
-        ("server = 'S1'", true),
-        ("server = 's1.lab.test'", true),
-        ("server = 's2'", false),
-        ("server = 's1/x'", false),
+        ("server = 'former-name'", true),
+        ("server = 'a|b'", false),
         ("uname = '../root'", false),
         ("uname = x'ff00'", false),
         ("uname = CAST('alice' AS BLOB)", true),
@@ -194,7 +191,7 @@ fn invalid_rows_are_skipped_and_other_column_types_accepted() {
         assert_eq!(record.state, state, "{change}");
     }
     let expected = BTreeMap::from([
-        (Skip::Foreign, 2),
+        (Skip::Invalid("server"), 1),
         (Skip::UnknownState, 1),
         (Skip::Invalid("agent_pid"), 1),
         (Skip::Invalid("client"), 2),
