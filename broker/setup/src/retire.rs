@@ -1,7 +1,8 @@
 //! The broker's part of `x2gobroker-retire`. The site's configuration stays, but not the secrets that brokers share.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use broker::config::{REVISIONS_FILE, keepalived};
@@ -29,6 +30,7 @@ pub(crate) struct RetireFacts {
     key: Option<PathBuf>,
     /// Further files that exist.
     files: Vec<PathBuf>,
+    personal_files: BTreeSet<PathBuf>,
     accounts: Option<AccountFacts>,
     /// Those in keepalived's configuration, unless it serves only the broker, and is among `units`.
     floating_addresses: Vec<String>,
@@ -46,11 +48,13 @@ impl RetireFacts {
             units.insert(0, "keepalived.service");
             floating_addresses.clear();
         }
-        // They have personal data, which only a running broker deletes in time.
-        let login_histories: BTreeSet<_> = (config.iter())
+        let state_directories: BTreeSet<_> = (config.iter())
             .map(|config| config.mesh.state_directory.as_path())
             .chain([DEFAULT_STATE_DIRECTORY.as_ref()])
-            .flat_map(|directory| ["history", "group-members"].map(|name| directory.join(name)))
+            .collect();
+        let personal_files = state_directories
+            .into_iter()
+            .flat_map(|directory| personal_files(host, directory))
             .collect();
         let https = config.and_then(|config| config.http.https);
         Ok(Self {
@@ -76,9 +80,9 @@ impl RetireFacts {
             ]
             .into_iter()
             .map(PathBuf::from)
-            .chain(login_histories)
             .filter(|file| host.exists(file))
             .collect(),
+            personal_files,
             accounts: if has_agent {
                 Some(AccountFacts::read(host).await?)
             } else {
@@ -86,6 +90,23 @@ impl RetireFacts {
             },
         })
     }
+}
+
+/// Returns the files with names of users, which only a running broker keeps up to date. It writes some as it stops, so they
+/// need not exist yet. A named broker adds its name as an extension.
+fn personal_files(host: &Host, directory: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(host.path(directory)) else {
+        return Vec::new();
+    };
+    let existing = entries
+        .flatten()
+        .map(|entry| directory.join(entry.file_name()));
+    let is_personal = |path: &PathBuf| {
+        let prefix = path.file_prefix().unwrap_or_default();
+        PERSONAL_FILES.iter().any(|name| prefix == *name)
+    };
+    let plain = PERSONAL_FILES.iter().map(|name| directory.join(name));
+    plain.chain(existing.filter(is_personal)).collect()
 }
 
 pub(crate) fn plan(facts: RetireFacts) -> Plan {
@@ -119,11 +140,27 @@ pub(crate) fn plan(facts: RetireFacts) -> Plan {
         let done = format!("Deleted {}\n", file.display());
         plan.apply([Change::Delete(file)], done);
     }
+    if !facts.personal_files.is_empty() {
+        plan.apply(
+            facts.personal_files.into_iter().map(Change::Delete),
+            "Deleted the broker's data about users\n",
+        );
+    }
     let revisions = directory_of(REVISIONS_FILE.as_ref());
     plan.apply([Change::RemoveIfEmpty(revisions.into())], "");
     plan
 }
 
+/// In the state directory. The package's purge has the same list.
+const PERSONAL_FILES: [&str; 7] = [
+    "browser-tabs",
+    "ended-logins",
+    "group-members",
+    "history",
+    "known-addresses",
+    "sessions",
+    "used-authids",
+];
 /// The manual has the admin install it if keepalived serves nothing else.
 const KEEPALIVED_DROP_IN: &str = "/etc/systemd/system/keepalived.service.d/x2gobroker.conf";
 /// In the order in which they stop. The broker's last clients still need the authservice.
@@ -135,3 +172,14 @@ const UNITS: [&str; 6] = [
     "x2gobroker-loadchecker.service",
     "x2gobroker-authservice.service",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::PERSONAL_FILES;
+
+    #[test]
+    fn purge_deletes_the_same_personal_files() {
+        let script = include_str!("../../../deploy/debian/x2gobroker-daemon.postrm");
+        assert!(script.contains(&format!("for name in {}; do", PERSONAL_FILES.join(" "))));
+    }
+}

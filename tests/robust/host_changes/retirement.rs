@@ -36,13 +36,16 @@ fn retired_broker_has_no_key_and_is_no_member() {
 }
 
 #[test]
-fn retirement_deletes_the_history_in_the_configured_and_the_default_state_directory() {
+fn retirement_deletes_data_about_users_in_the_configured_and_the_default_state_directory() {
     let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
-    hosts.second.run(&format!(
+    let left = hosts.second.run(&format!(
         "printf '[mesh]\nstate-directory = /srv/state\n' >>etc/x2go/x2gobroker.conf
-        install -D /dev/null srv/state/history; install -D /dev/null var/lib/x2gobroker/history
-        {RETIRE}; test ! -e srv/state/history; test ! -e var/lib/x2gobroker/history"
+        for name in history history.new group-members group-members.lab browser-tabs known-addresses sessions other; do
+            install -D /dev/null srv/state/$name; install -D /dev/null var/lib/x2gobroker/$name
+        done
+        {RETIRE} >/dev/null 2>&1; echo srv/state/* var/lib/x2gobroker/*"
     ));
+    assert_eq!(left.trim(), "srv/state/other var/lib/x2gobroker/other");
 }
 
 #[test]
