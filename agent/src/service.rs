@@ -227,14 +227,23 @@ impl AgentService {
         // One at a time, since logins need threads, too. The semaphore is never closed.
         static READING: Semaphore = Semaphore::const_new(1);
         let caller = authorise_with_own(request.extensions(), Rpc::Usage, &self.node)?;
-        let v1::UsageRequest { from, until, proof } = request.into_inner();
+        let v1::UsageRequest {
+            from,
+            until,
+            proof,
+            saved_until,
+        } = request.into_inner();
         if caller.role != Role::Agent {
             self.permit(Permission::ReadUsage, &caller, proof.as_ref())
                 .await?;
         }
         let (permit, history) = (READING.acquire().await, Arc::clone(&self.history));
+        let now = self.clock.since_epoch().as_secs();
         let read = tokio::task::spawn_blocking(move || {
             let _permit = permit;
+            if let Some(time) = saved_until.filter(|_| caller.role == Role::Operator) {
+                history.note_keeper(caller.node.as_str(), time, now);
+            }
             history.read(from..until)
         });
         read.await

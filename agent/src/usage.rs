@@ -2,8 +2,10 @@
 //! session. Also keeps the history that `x2gobrokerctl usage` sums.
 
 mod history;
+mod keepers;
 mod ledger;
 mod marker;
+mod names;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +26,9 @@ use tracing::warn;
 
 use crate::inventory::{Inventory, KnownKinds};
 pub(crate) use history::History;
+pub(crate) use keepers::Keepers;
 use ledger::{Ledger, Record};
+use names::Names;
 
 /// Follows the sessions of the inventory. A file keeps what was recorded, for the next agent process.
 #[derive(Debug)]
@@ -48,7 +52,9 @@ impl UsageLog {
             String::new()
         });
         let history = History::new(state_directory);
-        if let Err(error) = prepare(&history, &path, clock.since_epoch().as_secs()) {
+        let now = clock.since_epoch().as_secs();
+        let prepared = prepare(&history, &path, now);
+        if let Err(error) = prepared.and_then(|()| Ok(Names::note(state_directory, &node, now)?)) {
             warn!(
                 error = format!("{error:#}"),
                 "the history of usage can't be written"
@@ -99,7 +105,8 @@ impl UsageLog {
             self.saved_at = now;
             self.write(&records, now).await;
         }
-        self.history.set_running(self.ledger.running());
+        self.history
+            .set_running(self.ledger.running(), self.ledger.read_at());
     }
 
     /// The records come first, so that a crash repeats them instead of losing them.

@@ -196,7 +196,7 @@ fi
 %restart_units x2gobroker-renew.service
 
 %preun common
-%remove_units x2gobroker-renew.service
+%remove_units x2gobroker-renew.service x2gobroker-usage.timer
 
 %pre ca
 %create_accounts x2gobroker-ca.conf

@@ -66,6 +66,7 @@ pub use identity::{
 pub use join_token::{JoinToken, TokenSyntaxError};
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
 pub use renewal_schedule::RENEWABLE_FOR;
+pub use revocation::RemovedServer;
 pub use root_keys::root_key_problems;
 pub use roster::{
     Departure, ListedBroker, departed_servers, listed_brokers, note_seen_brokers, removed_hosts,

@@ -12,6 +12,7 @@ use rustls_pki_types::UnixTime;
 use crate::name::{NodeName, Role, Subject};
 use crate::store::REVOCATIONS;
 
+pub use exclusions::RemovedServer;
 pub(crate) use exclusions::{Ban, Exclusion, Exclusions, Stamp};
 
 /// The certificates that members refuse.

@@ -72,6 +72,9 @@ pub enum DrainWireError {
 pub struct AtDeadlineError;
 
 impl Drain {
+    /// The reason of a server that leaves the farm. Operator hosts then save the rest of its usage.
+    pub const LEAVING: &str = "leaving the farm";
+
     /// Returns a drain without a deadline.
     pub fn new(reason: &str) -> Self {
         Self {

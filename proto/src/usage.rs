@@ -101,6 +101,7 @@ impl From<Periods> for UsageResponse {
             series: series.collect(),
             gaps,
             begin: all.begin,
+            ..Self::default()
         }
     }
 }
@@ -112,7 +113,10 @@ impl UsageResponse {
         let n_days: u64 = periods
             .map(|[start, end]| u64::from((end - start).div_ceil(86_400)))
             .sum();
-        self.series.len() <= 100_000 && n_days <= 1_000_000 && self.gaps.len() <= MAX_GAPS
+        self.series.len() <= 100_000
+            && n_days <= 1_000_000
+            && self.gaps.len() <= MAX_GAPS
+            && self.former_names.len() <= MAX_FORMER_NAMES
     }
 }
 
@@ -270,6 +274,8 @@ fn stays_text(name: &str) -> bool {
 pub const KEPT_DAYS: u64 = 400;
 /// Any further gaps become a part of the last one.
 const MAX_GAPS: usize = 10;
+/// Hardly any server is renamed more often within [`KEPT_DAYS`].
+pub const MAX_FORMER_NAMES: usize = 8;
 /// More than an agent answers with a full history.
 pub const MAX_ANSWER_BYTES: usize = 6 << 20;
 

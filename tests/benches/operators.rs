@@ -4,7 +4,8 @@
 //! the other servers are simulated in this process, and suspend and terminate sessions at once. The time of
 //! a command includes its start. With X2GOBROKER_PAGES=FOLDER, the pages are written there.
 
-use std::process::{Command, ExitCode};
+use std::net::SocketAddr;
+use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
@@ -14,9 +15,8 @@ use tests::bench::https::HttpsClient;
 use tests::bench::load::Endpoint;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, mb, median, note};
 use tests::bench::simulated_agents::{Server, SimulatedAgents, profile_of_all, request};
-use tests::config::BrokerConfig;
-use tests::lab::WebCa;
-use tests::process::{Process, command, run};
+use tests::binaries::binary;
+use tests::process::{command, run};
 use tests::site::{ANY_PORT, BROKER, LoopbackSite};
 use tests::wait::now;
 
@@ -61,7 +61,7 @@ fn main() -> anyhow::Result<ExitCode> {
         .in_lan()
         .set("operators", "group", "root")
         .set("operators", "bind", ANY_PORT);
-    let (_passwords, config) = start_password_server(&site, config)?;
+    let (_passwords, config) = site.start_password_server(config)?;
     let servers = Server::many(N_SERVERS, N_SESSIONS / N_SERVERS)?;
     let mut replica = site.https_replica(BROKER, config, &profile_of_all(&servers));
     let mut simulated = SimulatedAgents::start(&site, servers)?;
@@ -102,34 +102,46 @@ fn main() -> anyhow::Result<ExitCode> {
         })?;
         targets.at_most(&format!("page {path}"), took, TARGET);
     }
-    measure_usage(&site.ctl(&[replica.mesh]), &endpoint, &mut targets)?;
+    measure_usage(&site, replica.mesh, &endpoint, &mut targets)?;
     Ok(targets.finish())
 }
 
 /// A month has 600,000 periods.
 fn measure_usage(
-    ctl: &Command,
+    site: &LoopbackSite,
+    broker: SocketAddr,
     endpoint: &Endpoint,
     targets: &mut PerformanceTargets,
 ) -> anyhow::Result<()> {
-    let usage = |since: &str| {
+    // Only a certificate in its usual place saves the usage.
+    let identity = site.path("ops/etc/x2go/pki/operator");
+    std::fs::create_dir_all(site.path("ops/etc/x2go/pki"))?;
+    std::os::unix::fs::symlink(site.issue("operator", "ops"), &identity)?;
+    let usage = |option: &str| {
         let mut measured = command("python3");
+        measured.args(["-Sc", PEAK_MEMORY]);
         measured
-            .args(["-Sc", PEAK_MEMORY])
-            .arg(ctl.get_program())
-            .args(ctl.get_args());
+            .arg(binary("x2gobrokerctl")?)
+            .arg("--identity")
+            .arg(&identity);
         let begun = now();
-        let kb: u64 = run(measured.args(["usage", "--since", since]))?
-            .trim()
-            .parse()?;
+        measured.args(["--broker", &broker.to_string(), "usage", option]);
+        let kb: u64 = run(&mut measured)?.trim().parse()?;
         anyhow::Ok((begun.elapsed(), kb))
     };
-    let month = median(3, || Ok(usage("29")?.0))?;
+    let show =
+        |what: &str, (time, kb): (Duration, u64)| note(format!("{what}: {time:.2?}, {}", mb(kb)));
+    show("the first save of 400 days", usage("--save")?);
+    show("a save with no server due", usage("--save")?);
+    let size = run(command("du").arg("-sk").arg(site.path("ops/var/lib")))?;
+    let kb = size.split_whitespace().next().context("no size")?.parse()?;
+    targets.at_most_mb("disk space of the saved usage", kb, 300);
+    let month = median(3, || Ok(usage("--since=29")?.0))?;
     targets.at_most("usage of a month", month, Duration::from_secs(2));
-    let ((_, month_kb), (ten_months, kb)) = (usage("29")?, usage("299")?);
-    targets.at_most_times("usage of ten months", ten_months, month, 10.0);
+    let ((_, month_kb), (all_days, kb)) = (usage("--since=29")?, usage("--since=399")?);
+    targets.at_most_times("usage of 400 days", all_days, month, 14.0);
     note(format!("memory for a month: {}", mb(month_kb)));
-    targets.at_most_mb("memory for ten months", kb, 10 * month_kb / 1024);
+    targets.at_most_mb("memory for 400 days", kb, 14 * month_kb / 1024);
 
     let mut client = HttpsClient::connect(endpoint)?;
     let mut log_in = || {
@@ -142,7 +154,7 @@ fn measure_usage(
     let alone = log_in()?;
     let mut meanwhile = Vec::new();
     thread::scope(|scope| {
-        let report = scope.spawn(|| usage("299"));
+        let report = scope.spawn(|| usage("--since=399"));
         while !report.is_finished() {
             meanwhile.push(log_in()?);
         }
@@ -160,28 +172,6 @@ fn measure_usage(
 const PEAK_MEMORY: &str = "import resource, subprocess, sys
 subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True)
 print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)";
-
-/// Starts a web server that accepts all passwords. Returns it with the configuration of a replica that asks it.
-fn start_password_server(
-    site: &LoopbackSite,
-    config: BrokerConfig,
-) -> anyhow::Result<(Process, BrokerConfig)> {
-    let ca = WebCa::new("Passwords")?;
-    let web = ca.issue("localhost")?;
-    let certificate = site.write("passwords.pem", &(web.certificate + &web.key));
-    let ca_file = site.write("passwords-ca.pem", &ca.certificate()?);
-    let mut server = command("openssl");
-    server.args(["s_server", "-www", "-accept", "127.0.0.1:0", "-cert"]);
-    let mut server = site.start("openssl", server.arg(certificate));
-    let line = server.wait_for_log(&["ACCEPT 127.0.0.1:"])?;
-    let port = line.rsplit(':').next().unwrap_or_default().to_owned();
-    let config = config
-        .set("global", "default-auth-mech", "https_get")
-        .set("authmech_https_get", "host", "localhost")
-        .set("authmech_https_get", "port", port)
-        .set("authmech_https_get", "ca-file", ca_file.display());
-    Ok((server, config))
-}
 
 const N_TIMES: usize = 7;
 const TARGET: Duration = Duration::from_millis(200);

@@ -22,7 +22,13 @@ pub(crate) fn check_life_cycle(first: &Booted<'_>, server: &Booted<'_>) {
     assert_no_leak(first, "the renewal of a farm certificate");
     assert_no_leak(server, "the renewal of its farm certificate");
 
-    shell(first, "x2gobroker-agentd --leave --deadline 1s");
+    // An update from a version without the timer starts it, but only on an operator host.
+    let update = "systemctl stop x2gobroker-usage.timer; dpkg-reconfigure x2gobroker-common; systemctl is-active x2gobroker-usage.timer";
+    shell(first, update);
+    shell(server, "! systemctl is-active x2gobroker-usage.timer");
+    let said = shell(first, "x2gobroker-agentd --leave --deadline 1s");
+    assert!(said.contains("The usage is saved on broker1"), "{said}");
+    shell(first, "x2gobrokerctl usage broker1");
     let found = shell(first, "x2gobrokerctl doctor || :");
     assert!(
         found.contains("has left the farm") && !found.contains("pki/agent"),
@@ -31,6 +37,7 @@ pub(crate) fn check_life_cycle(first: &Booted<'_>, server: &Booted<'_>) {
     assert!(found.contains("the chain lacks the issuer"), "{found}");
 
     check_purge(first);
+    shell(first, "test ! -e /var/lib/x2gobroker-usage");
 }
 
 fn check_update_of_an_exposed_key(first: &Booted<'_>, ca: &WebCa) {

@@ -83,7 +83,11 @@ pub(crate) fn check_copy(first: &Booted<'_>, second: &Booted<'_>) {
 fn check_retirement(first: &Booted<'_>, second: &Booted<'_>) {
     let members = || shell(first, "x2gobroker-ca members 2>&1");
     wait_until(|| Progress::when(members().contains("key: broker1, broker2"), members));
-    shell(second, "x2gobroker-retire");
+    shell(second, "systemctl is-active x2gobroker-usage.timer");
+    shell(
+        second,
+        "x2gobroker-retire; ! systemctl is-active x2gobroker-usage.timer",
+    );
     assert_eq!(
         shell(
             second,

@@ -7,6 +7,7 @@ mod host_keys;
 mod removed_brokers;
 mod retirement;
 mod rooted_host;
+mod saved_usage;
 mod sshd;
 mod two_hosts;
 

@@ -1,6 +1,7 @@
 //! New hosts join a farm with a token, and keep their certificates valid.
 
 mod lost_ca;
+mod usage;
 
 use std::fs::Permissions;
 use std::net::{SocketAddr, TcpListener};
@@ -420,13 +421,17 @@ fn server_names_the_gaps_in_its_usage_and_leaves_only_after_the_export() {
     std::fs::remove_dir(&day).unwrap();
     let period = serde_json::json!({"session": "a", "user": "ann", "start": end - 60, "end": end});
     std::fs::write(&day, format!("damaged\n{period}")).unwrap();
-    let failure = format!("{:#}", run(&mut usage).unwrap_err());
+    // The report ends where the agent has last read the sessions.
+    let failure = wait_until(|| match run(&mut usage) {
+        Ok(report) => Progress::NotYet(report),
+        Err(failure) => Progress::Ready(format!("{failure:#}")),
+    });
     assert!(failure.contains("is incomplete (s3: from 2"), "{failure}");
     let mut export = || {
         let said = run(&mut leave).unwrap();
         assert!(said.contains("It is incomplete from"), "{said}");
         let file = said
-            .split([' ', ';'])
+            .split_whitespace()
             .find(|word| word.contains("x2go-usage-"))
             .unwrap();
         assert!(std::fs::read_to_string(file).unwrap().contains("ann"));

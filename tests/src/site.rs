@@ -21,6 +21,7 @@ use tonic::transport::Channel;
 
 use crate::binaries::binary;
 use crate::config::{AgentConfig, BrokerConfig};
+use crate::lab::WebCa;
 use crate::process::{Process, command};
 use crate::session_db::SessionDatabase;
 use crate::wait::{TIMEOUT, now};
@@ -205,6 +206,28 @@ impl LoopbackSite {
         let log = self.path(&format!("{name}.log"));
         let _none = fs::rename(&log, self.path(&format!("{name}-earlier.log")));
         Process::start(name, program, &log).unwrap()
+    }
+
+    /// Starts a web server that accepts all passwords. Returns it with the configuration of a replica that asks it.
+    pub fn start_password_server(
+        &self,
+        config: BrokerConfig,
+    ) -> anyhow::Result<(Process, BrokerConfig)> {
+        let ca = WebCa::new("Passwords")?;
+        let web = ca.issue("localhost")?;
+        let certificate = self.write("passwords.pem", &(web.certificate + &web.key));
+        let ca_file = self.write("passwords-ca.pem", &ca.certificate()?);
+        let mut server = command("openssl");
+        server.args(["s_server", "-www", "-accept", "127.0.0.1:0", "-cert"]);
+        let mut server = self.start("openssl", server.arg(certificate));
+        let line = server.wait_for_log(&["ACCEPT 127.0.0.1:"])?;
+        let port = line.rsplit(':').next().unwrap_or_default().to_owned();
+        let config = config
+            .set("global", "default-auth-mech", "https_get")
+            .set("authmech_https_get", "host", "localhost")
+            .set("authmech_https_get", "port", port)
+            .set("authmech_https_get", "ca-file", ca_file.display());
+        Ok((server, config))
     }
 
     /// Starts a replica, and waits until it serves clients.

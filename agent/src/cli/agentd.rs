@@ -78,7 +78,7 @@ pub struct Cli {
     #[arg(long, group = "change")]
     tune_x2goserver: bool,
     /// Take this server out of the farm, and exit: drain it, wait until it has no running or
-    /// suspended session, export its usage, have its certificate revoked, disable the agent, and undo the changes to sshd and
+    /// suspended session, save its usage, have its certificate revoked, disable the agent, and undo the changes to sshd and
     /// x2goserver. Other roles of the host stay; see x2gobroker-retire(8). Brokers then forget the
     /// server. Join tokens stay valid. If the command is interrupted or the export fails, the server stays
     /// drained. On a server that has left, it exports the usage again.

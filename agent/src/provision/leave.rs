@@ -15,14 +15,14 @@ use proto::v1::{StatusRequest, UsageRequest, UsageResponse};
 use proto::{AtDeadline, Deadline, Drain, NodeId, NodeState, Readiness};
 use provision::{Change, Executor, OnFailure, Plan, RunOptions, Transaction};
 use runtime::{Clock, files};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 
 use super::server::{PROGRAM, is_packaged, plan_departure};
 use crate::config::Config;
-use crate::usage::History;
+use crate::usage::{History, Keepers};
 
-/// Drains this server, waits until it has no session, exports its usage, gives up its certificate, and undoes its join.
+/// Drains this server, waits until it has no session and its usage is saved, gives up its certificate, and undoes its join.
 /// Sessions that remain after `patience` are terminated. `file` is the source of `config`.
 ///
 /// A server that is no member exports the usage on its disk.
@@ -56,10 +56,13 @@ pub(crate) async fn leave(
             )
         })?;
         if run.dry_run {
-            plan.say("Drain this server, wait until it has no sessions, and export its usage\n");
+            plan.say(
+                "Drain this server, wait until it has no sessions, and have its usage saved\n",
+            );
         } else {
             drain(&config, patience, clock).await?;
             wait_until_empty(&config, clock).await?;
+            let emptied_at = clock.now().as_secs();
             // The agent also has the usage that it could not write.
             let exported = export_usage(
                 node,
@@ -69,6 +72,12 @@ pub(crate) async fn leave(
             )
             .await;
             exported.context("the usage was not exported, so this server is still a member; correct that, and run this command again")?;
+            wait_for_keepers(
+                &host.path(&settings.state_directory),
+                emptied_at,
+                is_packaged(&settings),
+            )
+            .await?;
         }
         plan.add(Transaction {
             changes: vec![Change::GiveUpCertificate(settings.identity.clone())],
@@ -100,7 +109,7 @@ pub(crate) async fn leave(
 }
 
 async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Result<()> {
-    let mut drain = Drain::new("leaving the farm");
+    let mut drain = Drain::new(Drain::LEAVING);
     let now = clock.since_epoch();
     if let Some(patience) = patience {
         let deadline = Deadline {
@@ -125,7 +134,40 @@ async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Re
     ))
 }
 
-/// Writes all usage to a file, since the farm can't ask this server any more.
+/// Waits until the operator hosts have saved the usage beyond this time. One that is down must not keep a server in the farm.
+///
+/// A new server has not heard of any yet. With `expects_timer`, it waits for the first.
+async fn wait_for_keepers(state_directory: &Path, time: u64, expects_timer: bool) -> Result<()> {
+    let deadline = Instant::now() + KEEPERS_TIMEOUT;
+    let read = || anyhow::Ok(Keepers::read(state_directory)?.partition(time));
+    let is_early = |[done, behind]: &[Vec<String>; 2]| {
+        !behind.is_empty() || (expects_timer && done.is_empty())
+    };
+    let mut keepers = read()?;
+    if is_early(&keepers) {
+        say("Waiting: the operator hosts save the usage")?;
+    }
+    while is_early(&keepers) && Instant::now() < deadline {
+        sleep(PAUSE).await;
+        keepers = read()?;
+    }
+    let [done, behind] = keepers;
+    if done.is_empty() {
+        return say(
+            "No operator host has saved all of it, so keep that file if you discard this disk",
+        );
+    }
+    say(&format!("The usage is saved on {}", done.join(", ")))?;
+    if !behind.is_empty() {
+        say(&format!(
+            "Reports on {} will name a gap; check x2gobroker-usage.timer there",
+            behind.join(", ")
+        ))?;
+    }
+    Ok(())
+}
+
+/// Writes all usage to a file, for a farm in which no operator host saves it.
 async fn export_usage(
     node: &NodeId,
     dir: &Path,
@@ -139,7 +181,7 @@ async fn export_usage(
     let path = dir.join(format!("x2go-usage-{node}-{now}.csv"));
     files::write_file(&path, report.to_csv(), files::PRIVATE)?;
     say(&format!(
-        "The usage of this server is in {}; copy it before you discard the disk",
+        "A copy of this server's usage is in {}",
         path.display()
     ))?;
     if !usage.gaps.is_empty() {
@@ -153,7 +195,7 @@ async fn ask_for_usage(config: &Config, time: Range<u64>, clock: &Clock) -> Resu
     let request = UsageRequest {
         from: time.start,
         until: time.end,
-        proof: None,
+        ..UsageRequest::default()
     };
     let mut agent = own_agent(config, clock)?.max_decoding_message_size(MAX_ANSWER_BYTES);
     let answer = timeout(CALL_TIMEOUT, agent.usage(request))
@@ -230,6 +272,8 @@ fn say(line: &str) -> Result<()> {
 
 /// The agent is on this host, but that may be busy.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Three runs of x2gobroker-usage.timer.
+const KEEPERS_TIMEOUT: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

@@ -15,11 +15,13 @@ use std::time::Duration;
 use anyhow::Result;
 use proto::usage::{KEPT_DAYS, Periods};
 use proto::v1::UsageResponse;
-use runtime::files::{self, PRIVATE, cannot};
+use runtime::files::{self, PRIVATE, cannot, directory_of};
 use runtime::{DAY, LogLimit, locked};
 use serde::{Deserialize, Serialize};
 
+use super::keepers::Keepers;
 use super::marker::Marker;
+use super::names::Names;
 
 /// The time from a start or resume to the next suspension or end, in seconds since 1970.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,8 +40,8 @@ pub(super) struct Period {
 #[derive(Debug)]
 pub(crate) struct History {
     dir: PathBuf,
-    /// Up to when each was last seen.
-    running: Mutex<Vec<Period>>,
+    /// Up to when each was last seen, and when the sessions were last read.
+    running: Mutex<(Vec<Period>, u64)>,
     unwritten: Mutex<VecDeque<Period>>,
     /// The time of this process's [`Marker::Unsaved`].
     unsaved_since: Mutex<Option<u64>>,
@@ -58,8 +60,21 @@ impl History {
         }
     }
 
-    pub(super) fn set_running(&self, periods: Vec<Period>) {
-        *locked(&self.running) = periods;
+    pub(super) fn set_running(&self, periods: Vec<Period>, read_at: u64) {
+        *locked(&self.running) = (periods, read_at);
+    }
+
+    /// Notes a request of an operator host that saves the usage.
+    pub(crate) fn note_keeper(&self, host: &str, saved_until: u64, now: u64) {
+        static WARNINGS: LogLimit<()> = LogLimit::new(Duration::from_secs(3600));
+        if let Err(error) = Keepers::note(directory_of(&self.dir), host, saved_until, now)
+            && WARNINGS.record(()).is_some()
+        {
+            tracing::warn!(
+                error = runtime::chain_text(&error),
+                "if this server leaves the farm, it may not wait until its usage is saved"
+            );
+        }
     }
 
     pub(super) fn mark_begin(&self, now: u64) -> Result<()> {
@@ -207,7 +222,7 @@ impl History {
 
     pub(crate) fn read(&self, wanted: Range<u64>) -> Result<UsageResponse> {
         // First, so that a period that ends meanwhile is found in its file.
-        let running = locked(&self.running).clone();
+        let (running, read_at) = locked(&self.running).clone();
         let unwritten = locked(&self.unwritten).clone();
         let mut days = self.days()?;
         let mut answer = Periods::new(wanted.clone());
@@ -244,7 +259,11 @@ impl History {
         for day in damaged_days {
             answer.add_gap(start_of(day)..start_of(day.saturating_add(1)));
         }
-        Ok(answer.into())
+        Ok(UsageResponse {
+            complete_until: Some(read_at),
+            former_names: Names::read(directory_of(&self.dir))?.former(),
+            ..answer.into()
+        })
     }
 
     fn add_markers(&self, answer: &mut Periods, days: &BTreeMap<u64, PathBuf>) -> Result<()> {

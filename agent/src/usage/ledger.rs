@@ -105,6 +105,11 @@ impl Ledger {
         self.sessions.is_empty()
     }
 
+    /// Returns when the session database was last read.
+    pub(super) fn read_at(&self) -> u64 {
+        self.read_at.unwrap_or_default()
+    }
+
     /// Returns the periods that have not ended.
     pub(super) fn running(&self) -> Vec<Period> {
         let period = |(id, entry): (&String, &Entry)| {

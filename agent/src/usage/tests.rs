@@ -267,13 +267,19 @@ fn released_history_is_read_whole() {
     let data =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/released/5d7334f9/agent-state");
     let history = History::new(&data);
-    history.set_running(Ledger::parse(&fs::read_to_string(data.join("usage")).unwrap()).running());
+    history.set_running(
+        Ledger::parse(&fs::read_to_string(data.join("usage")).unwrap()).running(),
+        0,
+    );
     let mut expected = Periods::new(1_798_848_000..1_798_934_400);
     expected.add("alice", "desk", 1_798_863_517..1_798_863_571);
     expected.add("bob", "", 1_798_863_517..1_798_863_571);
     assert_eq!(
         history.read(1_798_848_000..1_798_934_400).unwrap(),
-        expected.into()
+        UsageResponse {
+            complete_until: Some(0),
+            ..expected.into()
+        }
     );
 }
 

@@ -136,6 +136,7 @@ async fn broker_drains_and_ends_sessions_only_for_operators_who_have_logged_in()
             from: 0,
             until: 1,
             proof: proof.clone(),
+            saved_until: None,
         };
         assert_eq!(broker.usage(usage).await.is_ok(), expected.is_none());
         let suspend = v1::ActForOperatorRequest {
@@ -344,6 +345,7 @@ async fn each_role_gives_only_its_own_orders() {
             from: 0,
             until: 1,
             proof: proof(),
+            saved_until: None,
         };
         errors.push(("usage", broker.usage(usage).await.err()));
         for (order, drain) in [("drain", true), ("undrain", false)] {

@@ -112,8 +112,9 @@ enum Command {
     /// Show for how many hours sessions were running, and the most that ran at once.
     ///
     /// This covers all servers unless you select some, and includes sessions that are still running.
-    /// Days begin at midnight in this host's time zone. Each agent keeps its history for 400 days, within 64 MB.
-    /// If a server does not answer or its history has a gap, the command prints the rest, names the server, and exits with 1.
+    /// It also covers servers that are gone, as far as this host has saved their usage; see USAGE HISTORY.
+    /// Days begin at midnight in this host's time zone, and are kept for 400 days.
+    /// If any usage is missing, the command prints the rest, names the server, and exits with 1.
     Usage(usage::Options),
     /// Simulate session placement, the loss of a server, or a limit on suspended sessions.
     ///
@@ -239,7 +240,8 @@ fn run(ctl: &Ctl) -> Result<()> {
             return events::follow(&ctl.members.replicas(&identity)?, options, ctl.json).await;
         }
         if let Command::Usage(options) = &ctl.command {
-            return usage::run(&ctl.members.replicas(&identity)?, options, ctl.json).await;
+            let replicas = ctl.members.replicas(&identity)?;
+            return usage::run(&replicas, &ctl.members.identity, options, ctl.json).await;
         }
         let text = tokio::time::timeout(DEADLINE, ctl.answer(&identity))
             .await

@@ -180,7 +180,7 @@ fn leave() -> Command {
     let deadline = "Warn the users, and terminate the sessions that remain after this time, such as 90s, 30m or 2h [default: wait for all sessions]";
     Command::new("leave")
         .about(
-            "Take this X2Go server out of the farm: drain it, wait for its sessions, export its usage, have its certificate \
+            "Take this X2Go server out of the farm: drain it, wait for its sessions, save its usage, have its certificate \
              revoked, and undo the changes to sshd and x2goserver. Other roles of the host stay",
         )
         .args([option("deadline", "DURATION", deadline), dry_run()])

@@ -1,4 +1,4 @@
-//! `--export`: prints the files of this broker, and on request its SSH host keys, and tokens and a spare if the CA is here.
+//! `--export`: prints the files and the saved usage of this broker, and on request its SSH host keys, and tokens and a spare if the CA is here.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::options::Setup;
 use crate::output::{PROGRAM, warn};
 use crate::signature::Signer;
-use crate::{factors, push_key, ssh};
+use crate::{factors, push_key, saved_usage, ssh};
 
 pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
     ensure!(
@@ -70,7 +70,9 @@ pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {
     };
     io::stdout()
         .write_all(output.as_bytes())
-        .context("standard output")
+        .context("standard output")?;
+    saved_usage::export(host);
+    Ok(())
 }
 
 /// Returns the files of this broker with their revisions.

@@ -25,6 +25,7 @@ use crate::https::{self, CertificateRequest, HttpsFacts, own_names};
 use crate::options::Setup;
 use crate::output::{PROGRAM, print_client_settings, warn};
 use crate::push_key::{NEEDS_LOGIN, PushKeyFacts};
+use crate::saved_usage::ReceivedUsage;
 use crate::{known_hosts, serving, sign_on, source, ssh};
 
 struct CopyFacts {
@@ -60,12 +61,17 @@ pub(crate) async fn run(options: &Setup, source: &str) -> Result<()> {
         require(host, CA_PROGRAM, "x2gobroker-ca")?;
     }
     // Before other commands have to wait, since ssh may ask questions.
-    let bundle = fetch(options, source, &BrokerFacts::read(host).await?)?;
-    install(options, source, bundle).await
+    let (bundle, usage) = fetch(options, source, &BrokerFacts::read(host).await?)?;
+    install(options, source, bundle, usage).await
 }
 
 /// Installs a bundle whose sender has been checked.
-pub(crate) async fn install(options: &Setup, source: &str, mut bundle: Bundle) -> Result<()> {
+pub(crate) async fn install(
+    options: &Setup,
+    source: &str,
+    mut bundle: Bundle,
+    usage: ReceivedUsage,
+) -> Result<()> {
     let host = &options.run.host();
     let executor = Executor::new(PROGRAM, &options.run).await?;
     let history = History::read(host)?;
@@ -103,11 +109,12 @@ pub(crate) async fn install(options: &Setup, source: &str, mut bundle: Bundle) -
         }
         return Ok(());
     }
+    let imported = usage.import(host);
     if options.ssh_host_keys {
         announce_host_keys(&facts, &bundle, source)?;
     }
     print_advice(host, &facts, &bundle, options).await?;
-    check_complete(&facts)
+    check_complete(&facts).and(imported)
 }
 
 /// Fails if this broker needs a change by hand.
@@ -180,7 +187,7 @@ async fn print_advice(
 
 /// Gets the other broker's files, with the tokens and the spare that this run needs. That broker gets no option that it need
 /// not know.
-fn fetch(options: &Setup, source: &str, broker: &BrokerFacts) -> Result<Bundle> {
+fn fetch(options: &Setup, source: &str, broker: &BrokerFacts) -> Result<(Bundle, ReceivedUsage)> {
     if options.ssh_host_keys {
         ensure_shareable(&broker.config)?;
     }
@@ -197,14 +204,14 @@ fn fetch(options: &Setup, source: &str, broker: &BrokerFacts) -> Result<Bundle> 
         wanted.extend(options.spare_ca.then_some("--spare-ca"));
         return source::fetch(options, source, &wanted);
     };
-    let mut bundle = source::fetch(options, source, &wanted)?;
+    let (mut bundle, usage) = source::fetch(options, source, &wanted)?;
     bundle.ca = options.spare_ca.then(|| source::fetch_ca(ca)).transpose()?;
     for role in roles_to_join(broker).map(JoinFacts::role) {
         bundle
             .tokens
             .insert(role.to_string(), source::fetch_token(ca, role, node)?);
     }
-    Ok(bundle)
+    Ok((bundle, usage))
 }
 
 /// A broker that only gets up to date gets no further role.

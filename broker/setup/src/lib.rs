@@ -25,6 +25,7 @@ mod permissions;
 mod push;
 mod push_key;
 mod retire;
+mod saved_usage;
 mod serving;
 mod sign_on;
 mod signature;
@@ -51,6 +52,7 @@ use https::{CERTIFICATE, HttpsFiles};
 use options::{Action, Setup};
 use output::{PROGRAM, warn_of_exposure};
 use retire::RetireFacts;
+use saved_usage::ReceivedUsage;
 use signature::RemovedBroker;
 
 /// Returns the command line, for the man page.
@@ -132,7 +134,15 @@ async fn receive(host: &Host, options: &Setup) -> Result<()> {
         Some(Delivery::Files {
             bundle,
             options: push,
-        }) => further_broker::install(&options.for_push(push), "-", Bundle::parse(&bundle)?).await,
+        }) => {
+            further_broker::install(
+                &options.for_push(push),
+                "-",
+                Bundle::parse(&bundle)?,
+                ReceivedUsage::default(),
+            )
+            .await
+        }
         Some(Delivery::Certificate { pem, unless_own }) => {
             let file = first_broker::file_in_memory(host, pem.as_bytes())?;
             set_up(host, &options.for_certificate(file.path(), unless_own)).await

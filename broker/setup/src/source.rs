@@ -8,22 +8,28 @@ use provision::{CA_PROGRAM, SETUP_PROGRAM, TokenSource};
 
 use crate::bundle::Bundle;
 use crate::options::Setup;
+use crate::saved_usage::ReceivedUsage;
 use crate::signature::check_sender;
-use crate::ssh::{read_limited, run_on};
+use crate::ssh::{read_from, run_on};
 
-/// Returns the files of the broker at an SSH destination, or on standard input for `-`.
-pub(crate) fn fetch(options: &Setup, source: &str, wanted: &[&str]) -> Result<Bundle> {
-    let output = if source == "-" {
-        read_limited(io::stdin().lock())?
+/// Returns the files and the saved usage of the broker at an SSH destination, or on standard input for `-`.
+pub(crate) fn fetch(
+    options: &Setup,
+    source: &str,
+    wanted: &[&str],
+) -> Result<(Bundle, ReceivedUsage)> {
+    let (output, usage) = if source == "-" {
+        ReceivedUsage::separate(io::stdin().lock())?
     } else {
-        run_on(source, &[&[SETUP_PROGRAM, "--export"], wanted].concat())?
+        let command = [&[SETUP_PROGRAM, "--export"], wanted].concat();
+        read_from(source, &command, ReceivedUsage::separate)?
     };
     let line = Bundle::find(&output)?;
     let bundle = Bundle::parse(line.text)?;
     let host = options.run.host();
     check_sender(&host, line, bundle.host.as_deref(), options.pushed)
         .context("nothing was changed")?;
-    Ok(bundle)
+    Ok((bundle, usage))
 }
 
 /// Returns a copy of the CA at an SSH destination.

@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::ToSocketAddrs as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use broker::cli::terminal::print;
@@ -82,9 +82,18 @@ pub(crate) fn user_in(destination: &str) -> Option<&str> {
 
 /// Returns the output of a command.
 pub(crate) fn run_on(destination: &str, command: &[&str]) -> Result<String> {
+    read_from(destination, command, read_limited)
+}
+
+/// Lets `read` take the output of a command.
+pub(crate) fn read_from<T>(
+    destination: &str,
+    command: &[&str],
+    read: impl FnOnce(ChildStdout) -> Result<T>,
+) -> Result<T> {
     let mut ssh = prepare(None, destination, command);
     let mut child = start(ssh.stdin(Stdio::null()).stdout(Stdio::piped()))?;
-    let output = child.stdout.take().map(read_limited);
+    let output = child.stdout.take().map(read);
     finish(child, destination, command)?;
     output.context("ssh has no output")?
 }

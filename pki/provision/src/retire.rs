@@ -70,7 +70,9 @@ async fn retire(cli: &Cli) -> Result<()> {
     let mut steps = Plan::default();
     if facts.needs_drain() {
         if cli.run.dry_run {
-            steps.say("Drain this server, wait until it has no sessions, and export its usage\n");
+            steps.say(
+                "Drain this server, wait until it has no sessions, and have its usage saved\n",
+            );
         } else {
             leave_as_server(&host, cli.deadline.as_deref())?;
         }

@@ -14,7 +14,7 @@ use crate::certificate::create::is_key_of;
 use crate::certificate::{CertificateFacts, FactsError};
 use crate::name::{NodeName, Role, Subject};
 use crate::renewal_schedule::RENEWABLE_FOR;
-use crate::revocation::Revocations;
+use crate::revocation::{RemovedServer, Revocations};
 use crate::store::{self, KeyAccess, LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
 use crate::tls_config::MeshConfigs;
 
@@ -155,6 +155,11 @@ impl Identity {
     pub fn revocation_of(&self, node: &NodeName, role: Role) -> Option<UnixTime> {
         let list = self.revocations.clone().with_exclusions_of_hosts();
         Some(list.exclusions.of_member(node, role)?.time())
+    }
+
+    /// Returns the last removals of each X2Go server, also of one that has joined again.
+    pub fn removed_servers(&self) -> Vec<RemovedServer> {
+        self.revocations.exclusions.removed_servers()
     }
 
     /// The revoked certificates of the farm.

@@ -30,6 +30,16 @@ pub(crate) enum Ban {
     Released,
 }
 
+/// A host that has left the farm as an X2Go server, or was replaced or revoked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemovedServer {
+    pub node: NodeName,
+    /// Unix time.
+    pub time: u64,
+    /// False for a revoked host, whose roles are unknown.
+    pub was_server: bool,
+}
+
 /// The last exclusion of each member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Exclusions {
@@ -109,6 +119,22 @@ impl Exclusions {
             .iter()
             .filter(|((_, role), _)| *role == Some(Role::Agent));
         of_agents.map(|((node, _), last)| (node, *last))
+    }
+
+    /// Returns the hosts whose role agent has ended at some time, if they had one.
+    pub(crate) fn removed_servers(&self) -> Vec<RemovedServer> {
+        // A promoted CA excludes each name that joins, also a new one.
+        let servers = self.of_servers();
+        let servers = servers.filter(|(_, last)| last.has_left || last.stamp.generation == 0);
+        let hosts = self.last.iter().filter(|((_, role), _)| role.is_none());
+        let hosts = hosts.map(|((node, _), last)| (node, *last, false));
+        let all = hosts.chain(servers.map(|(node, last)| (node, last, true)));
+        all.map(|(node, last, was_server)| RemovedServer {
+            node: node.clone(),
+            time: last.stamp.seconds,
+            was_server,
+        })
+        .collect()
     }
 
     /// Returns whether an exclusion from this time or later may be missing.

@@ -7,12 +7,14 @@ use axum::response::Response;
 use proto::NodeId;
 use proto::operator::Server;
 use proto::v1::{UsageRequest, UsageResponse, UsageSeries};
+use tokio::task::spawn_blocking;
 
 use super::commands::text_of;
 use super::pages::Frame;
 use super::sessions::Operator;
 use super::state::PageState;
-use crate::operator_service::usage::{Omissions, TIMEOUT, collect};
+use crate::operator_service::Overview;
+use crate::operator_service::usage::{Archive, Call, Collector, TIMEOUT};
 use crate::web::common::render;
 
 #[derive(Template)]
@@ -25,7 +27,8 @@ struct UsagePage {
     width: u64,
     /// The most sessions that ran at once, in each step up to now.
     peaks: Vec<i32>,
-    omissions: Omissions,
+    /// What the plot lacks.
+    problem: Option<String>,
 }
 
 /// By how much the number of running sessions changes in each second. Its size does not depend on the farm.
@@ -39,27 +42,29 @@ pub(super) async fn show(
     let days = runtime::local_days(N_DAYS, frame.now);
     let from = days.first().map_or(frame.now, |(_, day)| day.start);
     let view = page.sources.farm.feed.view();
-    let ask = |server: Server| {
+    let ask = |server: &Server, mut request: UsageRequest| -> Call {
         let link = NodeId::parse(&server.node)
             .ok()
             .and_then(|node| view.link(&node).cloned());
-        let request = UsageRequest {
-            from,
-            until: frame.now,
-            proof: operator.proof.clone(),
-        };
-        async move {
+        request.proof = operator.proof.clone();
+        Box::pin(async move {
             link.ok_or("down")?
                 .usage(request, TIMEOUT)
                 .await
                 .map_err(|error| text_of(&error))
-        }
+        })
     };
-    let mut changes = Changes(vec![0; (frame.now - from).try_into().unwrap_or_default()]);
-    let omissions = collect(page.sources.farm.all_servers(), ask, |_, answer| {
-        changes.add(&answer);
-    })
-    .await;
+    let (farm, now) = (&page.sources.farm, frame.now);
+    let mut changes = Changes(vec![0; (now - from).try_into().unwrap_or_default()]);
+    let problem = match collector(farm, now).await {
+        Ok(collector) => {
+            let add = |_: &str, answer| changes.add(&answer);
+            let servers = farm.all_servers();
+            let report = collector.report(&servers, |_| true, from..now, &ask, add);
+            report.await.problem()
+        }
+        Err(error) => Some(format!("The usage is missing: {error:#}")),
+    };
     render(&UsagePage {
         frame,
         width: days.iter().map(|(_, day)| day.end - day.start).sum::<u64>() / u64::from(STEP),
@@ -68,8 +73,16 @@ pub(super) async fn show(
             .filter_map(|(date, _)| Some(date.split_once('-')?.1.to_owned()))
             .collect(),
         peaks: changes.peaks(),
-        omissions,
+        problem,
     })
+}
+
+/// A broker can't read the saved usage, but it learns there which servers the plot lacks.
+async fn collector(farm: &Overview, now: u64) -> anyhow::Result<Collector> {
+    let dir = Archive::directory_for(&farm.identity_directory);
+    let dir = dir.unwrap_or_else(|| Archive::DIRECTORY.into());
+    let removed = farm.clients.identity.borrow().removed_servers();
+    spawn_blocking(move || Collector::without_saved_usage(&dir, removed, now)).await?
 }
 
 impl Changes {
