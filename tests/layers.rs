@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 mod imports;
 #[path = "layers/modules.rs"]
 mod modules;
+#[path = "layers/shell.rs"]
+mod shell;
 
 /// The crates of this workspace, and which other ones each may depend on.
 const OURS: &[(&str, &[&str])] = &[

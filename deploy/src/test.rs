@@ -6,11 +6,12 @@ mod passed;
 mod tiers;
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use crate::cache::{Cache, dependencies};
 use crate::cargo::{build, cargo, has_nextest, in_background, programs, runner};
@@ -133,15 +134,28 @@ fn run_and_report(options: &Options) -> Result<()> {
     if options.passed.is_some() {
         say("Long tests that have passed with the same inputs pass at once.");
     }
+    let list = left_out_list()?;
+    fs::write(&list, "").with_context(|| format!("can't write {}", list.display()))?;
     costs::measure(|| run_steps(options))?;
+    let unable = fs::read_to_string(&list)?;
     if options.names.is_empty() {
         let seconds = started.elapsed().as_secs();
         say(&format!("PASSED in {seconds} s. Left out:"));
         for line in left_out(options)? {
             say(&format!("  - {line}"));
         }
+    } else if !unable.is_empty() {
+        say("Left out:");
+    }
+    for line in unable.lines() {
+        say(&format!("  - {line}"));
     }
     Ok(())
+}
+
+/// Returns the file in which tests say why they can't run on this machine.
+fn left_out_list() -> Result<PathBuf> {
+    Ok(programs()?.join("left-out.txt"))
 }
 
 fn run_steps(options: &Options) -> Result<()> {
@@ -316,6 +330,7 @@ fn run_tests(
             tests.env("X2GOBROKER_RELEASE", repository);
         }
         tests.env("X2GOBROKER_BIN_DIR", options.programs_under_test()?);
+        tests.env("X2GOBROKER_LEFT_OUT", left_out_list()?);
         run(name, select(tests.arg("--").args(test_args)))
     };
     let partition = options.part.and_then(Part::partition);
@@ -383,6 +398,9 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
     }
     if !machine::can_link_pam()? {
         lines.push("the authservice: install libpam (Debian: libpam0g-dev)".to_owned());
+    }
+    if !machine::has_program("zstd") {
+        lines.push("tests of the cache: install zstd".to_owned());
     }
     if !machine::has_node() {
         lines.push(format!(

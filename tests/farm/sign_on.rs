@@ -145,7 +145,7 @@ fn set_up(site: &LabSite) {
             site,
             BROKER,
             &format!(
-                "! {} 2>&1; test ! -e {SETTINGS}",
+                "! {} 2>&1 && test ! -e {SETTINGS}",
                 setup.replace(right, wrong)
             ),
         );

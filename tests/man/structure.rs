@@ -78,8 +78,7 @@ fn pages_render_without_warnings() {
         let mut groff = command("groff");
         groff.args(["-man", "-Tutf8", "-ww", "-z", "-rLL=78n"]);
         let Ok(output) = groff.arg(folder().join(&page)).output() else {
-            println!("skipped: groff is not installed");
-            return;
+            return tests::left_out::leave_out("install groff");
         };
         let warnings = String::from_utf8_lossy(&output.stderr);
         assert!(

@@ -104,8 +104,7 @@ fn key_file_is_synced_before_the_answer() {
         ),
     );
     if made.code != Some(0) {
-        println!("skipped: no ext4 on a loop device here: {made:?}");
-        return;
+        return tests::left_out::leave_out("it needs ext4 on a loop device");
     }
     sandbox.root_script(&format!(
         "chown 2001:2001 /home/alice; install -d -o 2001 -g 2001 /home/alice/.x2go

@@ -138,8 +138,7 @@ fn oom_protection_is_not_inherited() {
     let sandbox = Sandbox::up();
     let plain = sandbox.script(ROOT, "echo -500 >/proc/self/oom_score_adj");
     if plain.code != Some(0) {
-        println!("skipped: root may not lower oom_score_adj here: {plain:?}");
-        return;
+        return tests::left_out::leave_out("root may not lower oom_score_adj here");
     }
     let found = sandbox.root_script(&format!(
         "echo -500 >/proc/self/oom_score_adj

@@ -1,6 +1,7 @@
 //! Test harness: runs and controls the real programs for tests, benches and the demo.
 //!
 //! * [`wait`]: polling with a time limit and a status text; [`soak`]: the size of soak tests;
+//! * [`left_out`]: tests that this machine can't run;
 //! * [`process`]: child processes that are killed with their owner; [`binaries`]: paths of the
 //!   programs under test;
 //! * [`site`]: a farm of these programs on the loopback interface; [`config`]: their configuration files;
@@ -23,6 +24,7 @@ pub mod farm;
 pub mod faults;
 pub mod http;
 pub mod lab;
+pub mod left_out;
 pub mod plain;
 pub mod postgres;
 pub mod process;

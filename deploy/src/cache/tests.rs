@@ -23,8 +23,8 @@ struct Machine {
 
 impl Machine {
     fn new() -> Option<Self> {
+        // `cargo xtask test` then lists these tests as left out.
         if !has_program("zstd") {
-            println!("skipped: zstd is missing");
             return None;
         }
         let folder = tempfile::tempdir().unwrap();

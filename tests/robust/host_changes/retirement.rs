@@ -137,7 +137,7 @@ fn host_without_the_active_ca_names_it_and_changes_nothing() {
 #[test]
 fn broker_outside_the_farm_stays_as_it_is() {
     let refused_join = format!(
-        "echo other >proc/sys/kernel/hostname; ! {COPY}; echo second >proc/sys/kernel/hostname"
+        "echo other >proc/sys/kernel/hostname; ! {COPY} && echo second >proc/sys/kernel/hostname"
     );
     let hosts = TwoHosts::prepare(&[
         &refused_join,

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use nix::unistd::{Uid, setfsuid};
 use proto::SessionState;
 use rusqlite::{Connection, params};
 use tempfile::TempDir;
@@ -419,10 +420,9 @@ fn unfinished_transaction_is_reported_and_not_read() {
 fn missing_read_permission_is_reported() {
     let mut fixture = Fixture::with_schema();
     fs::set_permissions(&fixture.path, fs::Permissions::from_mode(0o0)).unwrap();
-    if fs::File::open(&fixture.path).is_ok() {
-        // Root can read every file. The farm tests run the agent as an ordinary user.
-        return;
-    }
+    // Root can read every file. For other users, this changes nothing.
+    let own = setfsuid(Uid::from_raw(65_534));
     let error = fixture.error().to_string();
+    setfsuid(own);
     assert!(error.contains("Permission denied"), "{error}");
 }
