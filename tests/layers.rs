@@ -12,15 +12,18 @@ mod modules;
 #[path = "layers/shell.rs"]
 mod shell;
 
+/// The folders with crates, lowest first.
+const FOLDERS: [&str; 6] = ["proto", "pki", "agent", "broker", "tests", "deploy"];
+
 /// The crates of this workspace, and which other ones each may depend on.
 const OURS: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("proto/languages", &["proto", "runtime"]),
     ("pki", &["proto", "runtime"]),
-    ("pki/runtime", &["proto"]),
+    ("proto/runtime", &["proto"]),
     ("pki/provision", &["pki", "proto", "runtime"]),
     ("pki/ca-cli", &["pki", "proto", "provision", "runtime"]),
-    ("broker/logins", &["proto", "runtime"]),
+    ("pki/logins", &["proto", "runtime"]),
     ("agent/gossip", &["pki", "proto", "runtime"]),
     ("agent/shim", &[]),
     (
@@ -117,13 +120,13 @@ const OWNERS: &[(&str, &[&str])] = &[
             "broker",
             "broker/authservice",
             "broker/gateway",
-            "broker/logins",
+            "pki/logins",
             "broker/oidc",
             "broker/setup",
             "broker/tools",
             "pki",
             "pki/provision",
-            "pki/runtime",
+            "proto/runtime",
         ],
     ),
     ("jsonwebtoken", &["broker/oidc"]),
@@ -261,6 +264,20 @@ fn crates_depend_only_on_allowed_workspace_crates() {
             .filter(|name| names.contains(name));
         let more: Vec<&str> = ours.filter(|name| !allowed.contains(name)).collect();
         assert!(more.is_empty(), "{krate} must not depend on {more:?}");
+    }
+}
+
+#[test]
+fn crates_use_none_in_a_higher_folder() {
+    let level = |krate: &str| FOLDERS.iter().position(|it| krate.starts_with(it)).unwrap();
+    for (krate, allowed) in OURS {
+        for (other, _) in OURS {
+            let is_allowed = allowed.contains(&other.rsplit('/').next().unwrap());
+            assert!(
+                !is_allowed || level(other) <= level(krate),
+                "{krate} must not use {other}; move what they share into a lower folder"
+            );
+        }
     }
 }
 

@@ -15,7 +15,9 @@ mod homes;
 mod limit;
 mod needs;
 mod process_limit;
+mod ssh_methods;
 mod sshd;
+mod sshd_rules;
 mod user_files;
 mod users;
 mod watch;
@@ -41,7 +43,7 @@ use folders::Folders;
 use limit::STEP_TIMEOUT;
 use needs::Reports;
 pub(crate) use needs::{Needs, Target, port_of};
-pub(crate) use sshd::Methods;
+pub(crate) use ssh_methods::Methods;
 use sshd::Sshd;
 use users::StoppedUsers;
 

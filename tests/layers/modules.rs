@@ -131,6 +131,9 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "access/listed_names",
             "access/authorise",
             "access/login_proof",
+            "steps/sshd_rules",
+            "steps/ssh_methods",
+            "steps/needs",
             "steps",
             "queue",
             "operations",
@@ -222,7 +225,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "pki/runtime/src",
+        "proto/runtime/src",
         &[
             "agent_account",
             "clock",

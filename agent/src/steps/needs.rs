@@ -8,7 +8,7 @@ use proto::v1::LoginTarget;
 use proto::{Code, NodeId, Step, StepResult};
 use tokio::time::Instant;
 
-use super::sshd::Methods;
+use super::ssh_methods::Methods;
 use crate::host::{programs, sockets};
 
 /// What one profile needs.

@@ -1,8 +1,6 @@
 //! The steps [`Step::Sshd`] and [`Step::Keys`], from the settings that `sshd -T` prints.
 
 mod algorithms;
-mod methods;
-mod rules;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -20,14 +18,14 @@ use tokio::time::{Instant, timeout};
 
 use super::limit::STEP_TIMEOUT;
 use super::needs::Needs;
+use super::ssh_methods::{self, Methods};
+use super::sshd_rules::{self, Conditions};
 use super::{account, user_files};
 use crate::config::Config;
 use crate::host;
 use crate::keys::requested::requested_files;
 use crate::keys::sshd_settings::{Demands, Revision, Scope, Withheld};
 use crate::keys::{KeysMode, sshd_settings};
-pub(crate) use methods::Methods;
-use rules::Conditions;
 
 /// Asks sshd, and remembers its general settings while its files stay the same.
 #[derive(Debug)]
@@ -96,7 +94,7 @@ impl Sshd {
         let known = Known {
             password_ports,
             conditions: Conditions::of(&written.text),
-            conditions_of_methods: methods::conditions(&written.text),
+            conditions_of_methods: ssh_methods::conditions(&written.text),
             demands: written.demands(&general.clone().unwrap_or_default()),
             general,
             read_at: Instant::now(),
@@ -236,7 +234,7 @@ impl Sshd {
         else {
             return Step::Sshd.unknown(UNKNOWN);
         };
-        match rules::against_commands(&settings) {
+        match sshd_rules::against_commands(&settings) {
             Some(line) => forbidden_by(&line),
             None => Step::Sshd.passed("sshd admits the user, and browsers need no tunnel"),
         }
@@ -295,7 +293,7 @@ impl Sshd {
     pub(super) fn ignores_keys(&self) -> bool {
         self.unconditional().is_some_and(|settings| {
             let unfound = sshd_settings::unfound_keys(&settings, self.keys, &self.key_files());
-            rules::against_keys(&settings).is_some()
+            sshd_rules::against_keys(&settings).is_some()
                 || unfound.is_some_and(|problem| problem.code == Code::KeysUnread)
         })
     }
@@ -373,7 +371,7 @@ impl Sshd {
 }
 
 fn without_tunnel(settings: &SshdSettings) -> Option<StepResult> {
-    rules::against_sessions(settings)
+    sshd_rules::against_sessions(settings)
         .as_deref()
         .map(forbidden_by)
 }
@@ -393,7 +391,7 @@ fn lack_of_method(why: &str) -> StepResult {
 fn without_keys(settings: &SshdSettings) -> Option<StepResult> {
     let text = format!(
         "sshd has \"{}\", so users must type their passwords",
-        rules::against_keys(settings)?
+        sshd_rules::against_keys(settings)?
     );
     Some(Step::Keys.warning(Code::KeysRefused, text))
 }

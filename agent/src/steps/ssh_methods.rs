@@ -4,7 +4,7 @@ use proto::sshd::{SshdSettings, value_of};
 use proto::v1::SshMethods;
 use proto::{Code, KeyFile};
 
-use super::rules::Conditions;
+use super::sshd_rules::Conditions;
 use crate::keys::{KeysMode, sshd_settings};
 
 /// How a client can authenticate.
@@ -38,11 +38,11 @@ impl Methods {
         })
     }
 
-    pub(in crate::steps) fn has_temporary_key(&self) -> bool {
+    pub(super) fn has_temporary_key(&self) -> bool {
         self.temporary_key != TemporaryKey::Unused
     }
 
-    pub(in crate::steps) fn lose_key_in_home(&mut self) {
+    pub(super) fn lose_key_in_home(&mut self) {
         if self.temporary_key == TemporaryKey::In(KeyFile::default()) {
             self.temporary_key = TemporaryKey::Unusable;
         }
