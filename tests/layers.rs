@@ -109,7 +109,6 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("rustls", &["pki"]),
     ("prost", &["proto"]),
     ("coset", &["proto"]),
-    ("polib", &["proto/languages"]),
     // The broker needs it to look up the groups of users, which std does not support.
     (
         "nix",

@@ -50,7 +50,13 @@ impl Languages {
             ));
             Vec::new()
         });
-        for path in files {
+        if let Some(first) = files.get(MAX_FILES) {
+            let text = format!(
+                "this and all further ones are ignored; keep at most {MAX_FILES} catalogues"
+            );
+            problems.push(problem(text, first));
+        }
+        for path in files.into_iter().take(MAX_FILES) {
             let tag = path.file_stem().and_then(|name| tag_of(name.to_str()?));
             let Some(tag) = tag else {
                 let text = "this is ignored; name it after its language, such as nl.po or pt_BR.po";
@@ -216,8 +222,10 @@ fn files_in(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
                 .is_some_and(|it| it.eq_ignore_ascii_case("po"))
     };
     let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
-    let mut paths = Vec::from_iter(paths.filter(is_catalogue).take(MAX_FILES));
+    let mut paths = Vec::from_iter(paths.filter(is_catalogue));
     paths.sort_by_key(|path| (path.as_os_str().len(), path.clone()));
+    // One more than is read, so that it can be named.
+    paths.truncate(MAX_FILES + 1);
     Ok(paths)
 }
 

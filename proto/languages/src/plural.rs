@@ -22,7 +22,8 @@ impl PluralForms {
         let parse = || {
             let header = header.replace(char::is_whitespace, "");
             let (n_forms, rule) = header.strip_prefix("nplurals=")?.split_once(";plural=")?;
-            let (n_forms, rule) = (n_forms.parse().ok()?, rule.trim_end_matches(';'));
+            let n_forms = n_forms.parse().ok().filter(|n| *n <= MAX_FORMS)?;
+            let rule = rule.trim_end_matches(';');
             let form = |count| {
                 let mut rest = Some(rule).filter(|rule| rule.len() <= MAX_RULE_BYTES)?;
                 let form = usize::try_from(conditional(&mut rest, count)?).ok()?;
@@ -112,5 +113,7 @@ const OPERATORS: [&[&str]; 5] = [
     &["<=", ">=", "<", ">"],
     &["%"],
 ];
+/// Arabic has six.
+const MAX_FORMS: usize = 10;
 /// More than any language needs. It also limits the recursion.
 const MAX_RULE_BYTES: usize = 400;

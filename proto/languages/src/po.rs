@@ -1,9 +1,9 @@
 //! Reads a PO file of gettext.
 //!
-//! polib gets one entry at a time, so that a mistake has a line and costs only its entry. It panics at malformed lines, and
-//! skips unknown ones, so it gets none of these.
+//! A mistake has a line, and costs only its entry. The crates for this format panic at malformed lines, drop them without a
+//! word, or allocate as much as a number in the file says.
 
-use polib::po_file::parse_from_reader;
+use std::collections::BTreeMap;
 
 use crate::plural::PluralForms;
 
@@ -34,10 +34,20 @@ pub struct Mistake {
 struct Block {
     /// The first one that is no comment.
     line: u32,
-    text: String,
+    texts: BTreeMap<Keyword, String>,
+    /// What a line without a keyword continues.
+    last: Option<Keyword>,
     has_translation: bool,
     is_fuzzy: bool,
     mistake: Option<Mistake>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Keyword {
+    Context,
+    Id,
+    Plural,
+    Form(u32),
 }
 
 impl Entry {
@@ -73,83 +83,79 @@ pub(crate) fn parse(bytes: &[u8]) -> File {
 
 impl Block {
     fn push(&mut self, number: u32, line: &str) {
-        let keyword = keyword_of(line);
-        let quoted = line.strip_prefix(keyword).unwrap_or_default().trim_start();
-        let is_first = self.line == 0;
-        let is_form = matches!(
-            keyword.as_bytes(),
-            [b'm', b's', b'g', b's', b't', b'r', b'[', b'0'..=b'9', b']']
-        );
-        let is_known =
-            is_form || ["", "msgctxt", "msgid", "msgid_plural", "msgstr"].contains(&keyword);
-        // Without this, one entry that lacks its translation would join the next one.
-        let is_repeated =
-            keyword == "msgid" && self.text.lines().any(|it| keyword_of(it) == keyword);
-        let mistake = if line.contains(char::REPLACEMENT_CHARACTER) {
-            Some("save this file as UTF-8")
-        } else if !is_known || !is_quoted(quoted) || (is_first && keyword.is_empty()) {
-            Some(
-                "expected a keyword such as msgid or msgstr, and a text in straight quotes; write \\\" for a quote within it",
-            )
-        } else {
-            is_repeated.then_some("the entry before this line has no msgstr")
-        };
-        if is_first {
+        if self.line == 0 {
             self.line = number;
         }
-        self.has_translation |= keyword.starts_with("msgstr");
-        if let Some(text) = mistake.filter(|_| self.mistake.is_none()) {
+        self.has_translation |= line.starts_with("msgstr");
+        if let Err(text) = self.read(line) {
             let text = text.to_owned();
-            self.mistake = Some(Mistake { line: number, text });
+            self.mistake.get_or_insert(Mistake { line: number, text });
         }
-        self.text += format!("{keyword} {quoted}\n").trim_start();
+    }
+
+    fn read(&mut self, line: &str) -> Result<(), &'static str> {
+        if line.contains(char::REPLACEMENT_CHARACTER) {
+            return Err("save this file as UTF-8");
+        }
+        let word = keyword_of(line);
+        let keyword = match word {
+            "" => self.last,
+            "msgctxt" => Some(Keyword::Context),
+            "msgid" => Some(Keyword::Id),
+            "msgid_plural" => Some(Keyword::Plural),
+            "msgstr" => Some(Keyword::Form(0)),
+            _ => word
+                .strip_circumfix("msgstr[", "]")
+                .and_then(|index| index.parse().ok().map(Keyword::Form)),
+        };
+        // The escapes that editors write are those of JSON.
+        let text = serde_json::from_str::<String>(line.trim_prefix(word)).ok();
+        let (keyword, text) = keyword.zip(text).ok_or(
+            "expected a keyword such as msgid or msgstr, and a text in straight quotes; write \\\" for a quote within it",
+        )?;
+        if !word.is_empty() && self.texts.contains_key(&keyword) {
+            return Err(match keyword {
+                Keyword::Form(_) => "the entry has this msgstr twice",
+                _ => "the entry before this line has no msgstr",
+            });
+        }
+        self.texts.entry(keyword).or_default().push_str(&text);
+        self.last = Some(keyword);
+        Ok(())
     }
 }
 
 impl File {
     fn add(&mut self, mut block: Block) {
+        let line = block.line;
         let mistake = block.mistake.take().or_else(|| {
-            let text = self.read(&block).err()?;
-            Some(Mistake {
-                line: block.line,
-                text,
-            })
+            let text = self.read(block).err()?;
+            Some(Mistake { line, text })
         });
         self.mistakes.extend(mistake);
     }
 
-    fn read(&mut self, block: &Block) -> Result<(), String> {
-        if !block.has_translation {
+    fn read(&mut self, mut block: Block) -> Result<(), String> {
+        let id = block.texts.remove(&Keyword::Id);
+        let id = id.ok_or("this entry has no msgid")?;
+        let forms = (0..).map_while(|index| block.texts.remove(&Keyword::Form(index)));
+        let forms = Vec::from_iter(forms);
+        if forms.is_empty() {
             return Err("this entry has no msgstr".to_owned());
         }
-        let parse = |text: &str| {
-            parse_from_reader(text.as_bytes())
-                .map_err(|error| runtime::printable(&error.to_string()))
-        };
-        let read = parse(&format!(
-            "msgid \"\"\nmsgstr \"Language: en\"\n\n{}",
-            block.text
-        ))?;
-        for message in read.messages() {
-            let forms = match message.msgstr() {
-                Ok(only) => vec![only.to_owned()],
-                Err(_) => message.msgstr_plural().cloned().unwrap_or_default(),
-            };
-            if message.msgid().is_empty() {
-                // polib would split this line wrongly if it has spaces, and assume one form without it.
-                let mut headers = forms.iter().flat_map(|it| it.lines());
-                let rule = headers.find_map(|line| line.strip_prefix("Plural-Forms:"));
-                // A template has no rule yet.
-                let rule = rule.filter(|rule| !rule.contains("EXPRESSION"));
-                self.plural = rule.map(PluralForms::parse).transpose()?;
-            } else if !block.is_fuzzy {
-                self.entries.push(Entry {
-                    line: block.line,
-                    id: message.msgid().to_owned(),
-                    plural: message.msgid_plural().ok().map(str::to_owned),
-                    forms,
-                });
-            }
+        if id.is_empty() {
+            let mut headers = forms.iter().flat_map(|it| it.lines());
+            let rule = headers.find_map(|line| line.strip_prefix("Plural-Forms:"));
+            // A template has no rule yet.
+            let rule = rule.filter(|rule| !rule.contains("EXPRESSION"));
+            self.plural = rule.map(PluralForms::parse).transpose()?;
+        } else if !block.is_fuzzy {
+            self.entries.push(Entry {
+                line: block.line,
+                id,
+                plural: block.texts.remove(&Keyword::Plural),
+                forms,
+            });
         }
         Ok(())
     }
@@ -158,14 +164,6 @@ impl File {
 /// Empty for a line that continues a text.
 fn keyword_of(line: &str) -> &str {
     line.split([' ', '\t', '"']).next().unwrap_or_default()
-}
-
-fn is_quoted(text: &str) -> bool {
-    let inner = text.strip_circumfix('"', '"');
-    inner.is_some_and(|inner| {
-        let plain = inner.replace("\\\\", "").replace("\\\"", "");
-        !plain.contains('"') && !plain.ends_with('\\') && inner.len() <= MAX_LINE_BYTES
-    })
 }
 
 /// Editors on Windows also save as UTF-16. Bytes in a code page become replacement characters, since nothing tells which it is.
@@ -181,6 +179,3 @@ fn decode(bytes: &[u8]) -> String {
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
     }
 }
-
-/// polib splits longer lines.
-const MAX_LINE_BYTES: usize = 4096;

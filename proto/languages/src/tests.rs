@@ -5,7 +5,7 @@ use std::path::Path;
 use proto::Text;
 
 use crate::catalogue::{TEMPLATE, placeholders};
-use crate::{Languages, SHIPPED_FILES};
+use crate::{Languages, MAX_FILES, SHIPPED_FILES};
 
 /// The IDs in our sources, each with its plural and its files.
 type Found = BTreeMap<String, (Option<String>, BTreeSet<String>)>;
@@ -242,7 +242,18 @@ fn mistake_is_reported_with_its_line_and_costs_only_its_entry() {
         (b"msgid \"Log in\"\nmsgstr[x] \"a\"", 5, "straight quotes"),
         (b"\"Log in\"\nmsgstr \"a\"", 4, "straight quotes"),
         (b"msgid \"Log in\"\nmsgstr \"\xd6ffnen\"", 5, "UTF-8"),
-        (b"msgid \"Log in\"\nmsgstr \"a\\q\"", 4, "PO parse error"),
+        (b"msgid \"Log in\"\nmsgstr \"a\\q\"", 5, "straight quotes"),
+        (b"msgid \"Log in\"\nmsgstr \"a\"\nmsgstr \"b\"", 6, "twice"),
+        (
+            b"msgid \"Log in\"\nmsgstr[4000000000] \"a\"",
+            4,
+            "no msgstr",
+        ),
+        (
+            b"msgid \"\"\nmsgstr \"Plural-Forms: nplurals=4000000000; plural=0;\"",
+            4,
+            "Plural-Forms",
+        ),
         (
             b"msgid \"Log in\"\nmsgstr \"a\\nb\"",
             4,
@@ -308,6 +319,19 @@ fn file_that_is_not_named_after_a_language_is_reported() {
     assert_eq!(
         names,
         ["Deutsch", "English", "Español", "Français", "pt-br"]
+    );
+}
+
+#[test]
+fn catalogues_beyond_the_limit_are_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    for number in 0..=MAX_FILES {
+        fs::write(folder.path().join(format!("de_{number:03}.po")), "").unwrap();
+    }
+    let (_, problems) = Languages::load(folder.path());
+    assert!(
+        matches!(&problems[..], [only] if only.file.ends_with("de_100.po")),
+        "{problems:?}"
     );
 }
 
