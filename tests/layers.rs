@@ -18,11 +18,15 @@ const FOLDERS: [&str; 6] = ["proto", "pki", "agent", "broker", "tests", "deploy"
 /// The crates of this workspace, and which other ones each may depend on.
 const OURS: &[(&str, &[&str])] = &[
     ("proto", &[]),
-    ("proto/languages", &["proto", "runtime"]),
-    ("pki", &["proto", "runtime"]),
+    ("proto/languages", &["proto", "runtime", "times"]),
     ("proto/runtime", &["proto"]),
-    ("pki/provision", &["pki", "proto", "runtime"]),
-    ("pki/ca-cli", &["pki", "proto", "provision", "runtime"]),
+    ("proto/times", &[]),
+    ("pki", &["proto", "runtime"]),
+    ("pki/provision", &["pki", "proto", "runtime", "times"]),
+    (
+        "pki/ca-cli",
+        &["pki", "proto", "provision", "runtime", "times"],
+    ),
     ("pki/logins", &["proto", "runtime"]),
     ("agent/gossip", &["pki", "proto", "runtime"]),
     ("agent/shim", &[]),
@@ -37,12 +41,21 @@ const OURS: &[(&str, &[&str])] = &[
             "provision",
             "runtime",
             "shim",
+            "times",
         ],
     ),
-    ("agent/screen", &["agent", "proto", "runtime"]),
+    ("agent/screen", &["agent", "proto", "runtime", "times"]),
     (
         "broker",
-        &["gossip", "languages", "logins", "pki", "proto", "runtime"],
+        &[
+            "gossip",
+            "languages",
+            "logins",
+            "pki",
+            "proto",
+            "runtime",
+            "times",
+        ],
     ),
     (
         "broker/authservice",
@@ -60,6 +73,7 @@ const OURS: &[(&str, &[&str])] = &[
             "provision",
             "runtime",
             "setup",
+            "times",
         ],
     ),
     ("broker/gateway", &["broker", "pki", "proto", "runtime"]),
@@ -109,6 +123,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("rustls", &["pki"]),
     ("prost", &["proto"]),
     ("coset", &["proto"]),
+    ("jiff", &["proto/times"]),
     // The broker needs it to look up the groups of users, which std does not support.
     (
         "nix",

@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use gossip::Settings;
 use proto::logins::{LoginRule, LoginRules};
-use proto::{Code, Labels, NodeId, Problem, parse_duration};
+use proto::{Code, Labels, NodeId, Problem};
 use runtime::files::MAX_FILE_BYTES;
 use serde::Deserialize as _;
+use times::parse_duration;
 use tokio::runtime::Handle;
 use toml::de::DeTable;
 

@@ -12,7 +12,6 @@ mod codec;
 mod demand;
 mod desktop;
 mod drain;
-mod duration;
 mod environment;
 mod icon;
 mod key_grant;
@@ -61,7 +60,6 @@ pub use drain::{
     AtDeadline, AtDeadlineError, Deadline, DeadlineError, Drain, DrainWireError,
     MAX_DRAIN_MESSAGE_BYTES,
 };
-pub use duration::{parse_duration, parse_seconds};
 pub use environment::DesktopEnvironment;
 pub use icon::{IconError, icon_url};
 pub use key_grant::{

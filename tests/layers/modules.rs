@@ -229,7 +229,6 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         &[
             "agent_account",
             "clock",
-            "local_time",
             "digest",
             "error_chain",
             "random",
@@ -261,7 +260,6 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "sshd",
             "normal_form",
             "reason",
-            "duration",
             "secret",
             "labels",
             "environment",

@@ -230,7 +230,7 @@ fn key_file(text: &str) -> Result<KeyFile, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    proto::parse_duration(text)
+    times::parse_duration(text)
         .ok_or_else(|| format!("{text:?} is not a duration such as 90s, 30m or 2h"))
 }
 

@@ -193,7 +193,7 @@ impl Desktops {
             .since_epoch()
             .as_secs()
             .saturating_sub(notice.time);
-        let dated = format!("{}: {text}", runtime::local_time(notice.time));
+        let dated = format!("{}: {text}", times::local_time(notice.time));
         let is_late = notice.kind == Kind::Message && age >= LATE.as_secs();
         if is_late && dated.len() <= MAX_MESSAGE_BYTES {
             dated.into()

@@ -175,7 +175,7 @@ async fn export_usage(
     clock: &Clock,
 ) -> Result<()> {
     let now = clock.now().as_secs();
-    let mut report = Report::new(&Key::ALL, runtime::local_days(KEPT_DAYS, now));
+    let mut report = Report::new(&Key::ALL, times::local_days(KEPT_DAYS, now));
     let usage = read(report.time()).await?;
     report.add(node.as_str(), &usage);
     let path = dir.join(format!("x2go-usage-{node}-{now}.csv"));
@@ -185,7 +185,7 @@ async fn export_usage(
         path.display()
     ))?;
     if !usage.gaps.is_empty() {
-        let times = describe_gaps(&usage.gaps, runtime::local_time);
+        let times = describe_gaps(&usage.gaps, times::local_time);
         say(&format!("It is incomplete {times}"))?;
     }
     Ok(())

@@ -48,8 +48,6 @@ enum FarmSessionsError {
     Timeout,
     #[error("the brokers refused the request")]
     Refused(#[source] Box<Status>),
-    #[error("the time zone can't be read")]
-    TimeZone(#[source] rusqlite::Error),
 }
 
 impl FarmSessions {
@@ -104,7 +102,7 @@ impl FarmSessions {
         sessions.sort_by_cached_key(|(_, session)| {
             (Reverse(session.state.letter()), session.id.clone())
         });
-        line::format_all(&sessions, self.clock.since_epoch()).map_err(FarmSessionsError::TimeZone)
+        Ok(line::format_all(&sessions, self.clock.since_epoch()))
     }
 
     /// Returns the first answer of two replicas, since one may have just died.

@@ -36,7 +36,7 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         counts.active, counts.suspended, counts.recently_started, counts.reserved
     );
     if let Some(at) = shutdown_at {
-        text += &format!("shutdown: scheduled for {}\n", runtime::local_time(at));
+        text += &format!("shutdown: scheduled for {}\n", times::local_time(at));
     }
     if let Some(load) = load {
         text += &format!(

@@ -182,7 +182,7 @@ fn ask(identity: &IdentityWatch, server: &Server, request: UsageRequest) -> Call
 
 impl Options {
     fn days(&self) -> Result<Vec<(String, Range<u64>)>> {
-        let mut days = runtime::local_days(KEPT_DAYS, Clock::system().now().as_secs());
+        let mut days = times::local_days(KEPT_DAYS, Clock::system().now().as_secs());
         let today = days
             .last()
             .and_then(|(date, _)| parse_date(date))
@@ -207,7 +207,7 @@ impl Options {
 
 /// Parses a date, or a time before today in whole days.
 fn parse_day(text: &str, today: Date) -> Result<Date> {
-    let span = proto::parse_duration(text).or_else(|| proto::parse_duration(&format!("{text}d")));
+    let span = times::parse_duration(text).or_else(|| times::parse_duration(&format!("{text}d")));
     let whole_days = span.filter(|span| span.as_secs() % runtime::DAY.as_secs() == 0);
     parse_date(text)
         .or_else(|| today.checked_sub(whole_days?.try_into().ok()?))

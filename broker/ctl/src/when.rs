@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use proto::parse_duration;
 use runtime::{Clock, DAY};
 use time::Date;
 use time::macros::format_description;
+use times::parse_duration;
 
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     parse_duration(text).ok_or("expected a duration such as 90s, 30m, 2h or 1d")
@@ -14,7 +14,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
 /// Parses a duration from now, or a time. Returns the Unix time in seconds, rounded up.
 pub(crate) fn deadline(text: &str, now: Duration) -> Option<u64> {
     let Some(after) = parse_duration(text) else {
-        return runtime::parse_time(text, now.as_secs());
+        return times::parse_time(text, now.as_secs());
     };
     let at = now.saturating_add(after);
     let rest = u64::from(at.subsec_nanos() > 0);
@@ -29,7 +29,7 @@ pub(crate) fn end(text: &str) -> Result<u64, &'static str> {
     let yesterday = Clock::system().since_epoch().saturating_sub(DAY).as_secs();
     let end = match next_day {
         Some(next_day) => u64::try_from(next_day.midnight().assume_utc().unix_timestamp()).ok(),
-        None => runtime::parse_time(text, yesterday).map(|at| at + 1),
+        None => times::parse_time(text, yesterday).map(|at| at + 1),
     };
     end.ok_or("expected a day such as 2026-12-10, or a time such as \"2026-12-10 18:00\"")
 }
@@ -49,7 +49,7 @@ mod tests {
             ("30m", Some(2801)),
             ("1d", Some(87_401)),
             ("0s", Some(1001)),
-            ("18446744073709551615s", Some(u64::MAX)),
+            ("18446744073709551615s", None),
             ("2026-11-22T07:30:00Z", Some(1_795_332_600)),
             ("2026-11-22T08:30:00+01:00", Some(1_795_332_600)),
             ("2026-11-22T07:30:00.9Z", Some(1_795_332_600)),

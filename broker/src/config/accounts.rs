@@ -48,7 +48,7 @@ fn seconds_or_never(text: &str) -> Result<Duration, &'static str> {
     if text.eq_ignore_ascii_case("never") {
         return Ok(Duration::MAX);
     }
-    proto::parse_seconds(text).ok_or("this is neither a duration such as 120 or 2m, nor never")
+    times::parse_seconds(text).ok_or("this is neither a duration such as 120 or 2m, nor never")
 }
 
 fn logins(raw: &mut RawConfig<'_>) -> LoginRules {

@@ -199,7 +199,7 @@ impl<'a> RawConfig<'a> {
         self.parse(section, key, |text| {
             let fits =
                 |it: &Duration| u32::try_from(it.as_secs()).is_ok_and(|it| range.contains(&it));
-            proto::parse_seconds(text).filter(fits).ok_or_else(|| {
+            times::parse_seconds(text).filter(fits).ok_or_else(|| {
                 let (least, most) = range.clone().into_inner();
                 format!("this is not a duration from {least} to {most} seconds")
             })

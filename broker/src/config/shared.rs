@@ -326,7 +326,7 @@ fn normalised(value: &str) -> String {
     if let Some(is_on) = flag(value) {
         return u8::from(is_on).to_string();
     }
-    if let Some(duration) = proto::parse_seconds(value) {
+    if let Some(duration) = times::parse_seconds(value) {
         return duration.as_secs().to_string();
     }
     let items = value.split([',', '\n']).map(str::trim);

@@ -18,7 +18,7 @@ pub(super) fn keep_history(raw: &mut RawConfig<'_>) -> Duration {
     // A small number more likely means days or hours.
     let has_clear_unit =
         |age: &Duration| text.parse::<u64>().is_err() || age.is_zero() || *age >= DAY;
-    let age = proto::parse_seconds(text).filter(has_clear_unit);
+    let age = times::parse_seconds(text).filter(has_clear_unit);
     age.filter(|age| *age <= MAX_HISTORY).unwrap_or_else(|| {
         if let Some(key) = raw.entry("global", KEEP_HISTORY) {
             let text = "write a duration with its unit, such as 7d or 12h, up to 366d, or off; until then, the history is kept for 366 days";

@@ -23,7 +23,7 @@ pub fn details(server: &Server, now: u64) -> String {
     // A time that is not set is 0.
     let times = [(action, server.deadline), ("shuts down", server.shutdown)].map(|(what, at)| {
         let left = span(at.checked_sub(now)?);
-        Some(format!(", {what} in {left} ({})", runtime::local_time(at)))
+        Some(format!(", {what} in {left} ({})", times::local_time(at)))
     });
     reason + &String::from_iter(times.into_iter().flatten())
 }

@@ -347,7 +347,7 @@ fn note(text: &str) {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    proto::parse_duration(text)
+    times::parse_duration(text)
         .filter(|duration| !duration.is_zero())
         .ok_or_else(|| format!("{text:?} is not a duration such as 30m, 1h or 14d"))
 }

@@ -249,7 +249,7 @@ pub fn root_login_advice(host: &str) -> String {
 }
 
 fn duration(text: &str) -> Result<String, String> {
-    proto::parse_duration(text)
+    times::parse_duration(text)
         .map(|_| text.to_owned())
         .ok_or_else(|| format!("{text:?} is not a duration such as 90s, 30m or 2h"))
 }

@@ -41,7 +41,9 @@ impl ServeOptions {
         let path = dir.join(LIFE);
         match files::read_optional(&path)?.trim() {
             "" => Ok(DEFAULT_VALIDITY),
-            text => proto::parse_duration(text)
+            text => text
+                .strip_suffix('s')
+                .and_then(|seconds| seconds.parse().ok().map(Duration::from_secs))
                 .filter(|life| !life.is_zero())
                 .with_context(|| format!("{} is damaged; remove it", path.display())),
         }

@@ -190,7 +190,7 @@ impl SiteLanguages {
 
 /// Returns a time in the zone of this host.
 pub fn local_time(seconds: u64) -> Text {
-    let english = runtime::local_time(seconds);
+    let english = times::local_time(seconds);
     match Vec::from_iter(english.splitn(5, ['-', ' ']))[..] {
         [year, month, day, time, zone] => {
             text!(

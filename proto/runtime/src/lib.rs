@@ -11,7 +11,6 @@ pub mod distribution;
 mod error_chain;
 pub mod files;
 pub mod frames;
-mod local_time;
 mod lock;
 mod log_limit;
 mod near;
@@ -32,7 +31,6 @@ pub use clock::{Clock, DAY, ManualClock, after, milliseconds, parse_rfc3339, rfc
 pub use digest::sha256;
 pub use disk::{full_disk, is_disk_full};
 pub use error_chain::{NoConnection, chain_text};
-pub use local_time::{local_date_time, local_days, local_time, parse_time};
 pub use lock::locked;
 pub use log_limit::LogLimit;
 pub use near::nearest;

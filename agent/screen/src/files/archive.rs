@@ -13,7 +13,6 @@ use std::thread::{self, JoinHandle};
 use anyhow::{Result, ensure};
 use nix::fcntl::OFlag;
 use proto::{Text, text};
-use time::OffsetDateTime;
 
 use super::folders::{open_folder, path_of};
 use super::snapshot::Snapshot;
@@ -121,11 +120,11 @@ impl Tree {
             if metadata.is_dir() {
                 name.push("");
             }
-            let modified = runtime::local_date_time(metadata.mtime().try_into().unwrap_or(0));
+            let modified = times::local_date_time(metadata.mtime().try_into().unwrap_or(0));
             let entry = Entry {
                 name: name.as_os_str().as_bytes(),
                 mode: metadata.mode(),
-                modified: modified.unwrap_or(OffsetDateTime::UNIX_EPOCH),
+                modified: modified.unwrap_or_default(),
             };
             zip.add(&entry, contents).map_err(|error| {
                 text!(

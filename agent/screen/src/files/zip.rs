@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use anyhow::Result;
 use flate2::write::DeflateEncoder;
 use flate2::{Compression, CrcReader};
-use time::OffsetDateTime;
+use times::ZonedDateTime;
 
 pub(super) struct ZipWriter<W> {
     output: W,
@@ -24,7 +24,7 @@ pub(super) struct Entry<'a> {
     /// As in stat(2).
     pub(super) mode: u32,
     /// In the local time zone, because the basic headers have no zone.
-    pub(super) modified: OffsetDateTime,
+    pub(super) modified: ZonedDateTime,
 }
 
 /// What is known only after the contents of an entry.
@@ -149,7 +149,7 @@ impl Entry<'_> {
             version,
             flags,
             method,
-            dos_time(self.modified),
+            dos_time(&self.modified),
             totals.crc32,
             saturated(totals.stored),
             saturated(totals.size),
@@ -160,16 +160,26 @@ impl Entry<'_> {
 
     /// Returns Info-ZIP's extra field with the time in UTC, which readers prefer if they know it.
     fn timestamp_field(&self) -> Vec<u8> {
-        let seconds = self.modified.unix_timestamp().try_into().unwrap_or(0);
+        let seconds = self
+            .modified
+            .timestamp()
+            .as_second()
+            .try_into()
+            .unwrap_or(0);
         fields![TIMESTAMP_FIELD, 5_u16, HAS_MODIFIED, saturated(seconds)]
     }
 }
 
-fn dos_time(time: OffsetDateTime) -> u32 {
-    let year = time.year().clamp(1980, 2107).abs_diff(1980);
-    let (hour, minute, second) = time.to_hms();
-    let [month, day, hour, minute, second] =
-        [time.month().into(), time.day(), hour, minute, second].map(u32::from);
+fn dos_time(time: &ZonedDateTime) -> u32 {
+    let year = u32::from(time.year().clamp(1980, 2107).abs_diff(1980));
+    let fields = [
+        time.month(),
+        time.day(),
+        time.hour(),
+        time.minute(),
+        time.second(),
+    ];
+    let [month, day, hour, minute, second] = fields.map(|it| u32::from(it.unsigned_abs()));
     (year << 25) | (month << 21) | (day << 16) | (hour << 11) | (minute << 5) | (second / 2)
 }
 
@@ -208,7 +218,6 @@ mod tests {
     use flate2::read::DeflateDecoder;
     use rawzip::time::ZipDateTimeKind;
     use rawzip::{RECOMMENDED_BUFFER_SIZE, ZipArchive};
-    use time::macros::datetime;
 
     use super::{Entry, ZipWriter};
 
@@ -217,7 +226,7 @@ mod tests {
         let entry = Entry {
             name: "Übung 10:30".as_bytes(),
             mode: 0o100_640,
-            modified: datetime!(2026-06-01 18:30:10 -7),
+            modified: "2026-06-01 18:30:10[-07:00]".parse().unwrap(),
         };
         for offset in [0, u64::from(u32::MAX) - 1, u32::MAX.into(), 1 << 33] {
             let mut file = tempfile::tempfile().unwrap();
@@ -249,7 +258,7 @@ mod tests {
             let ZipDateTimeKind::Utc(exact) = header.last_modified() else {
                 panic!("the extra field is missing");
             };
-            assert_eq!(exact.to_unix(), entry.modified.unix_timestamp());
+            assert_eq!(exact.to_unix(), entry.modified.timestamp().as_second());
             let stored = archive.get_entry(header.wayfinder()).unwrap();
             let contents = stored.verifying_reader(DeflateDecoder::new(stored.reader()));
             assert_eq!(read_to_string(contents).unwrap(), "text");

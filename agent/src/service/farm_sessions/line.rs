@@ -4,15 +4,10 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use proto::{NodeId, Session};
-use rusqlite::Connection;
 
 /// Returns a line for each session, with 16 fields as with an SQLite session database. The fields
 /// that only the session's own server knows are empty: process, cookie, client and ports.
-pub(super) fn format_all(
-    sessions: &[(NodeId, Session)],
-    since_epoch: Duration,
-) -> rusqlite::Result<String> {
-    let sqlite = Connection::open_in_memory()?;
+pub(super) fn format_all(sessions: &[(NodeId, Session)], since_epoch: Duration) -> String {
     let mut lines = String::new();
     for (node, session) in sessions {
         let started = session.started().unwrap_or(0);
@@ -22,22 +17,21 @@ pub(super) fn format_all(
             id = session.id,
             display = session.display().unwrap_or(0),
             state = session.state.letter(),
-            started_at = local_time(&sqlite, started)?,
-            last_used = local_time(&sqlite, session.last_used)?,
+            started_at = local_time(started),
+            last_used = local_time(session.last_used),
             user = session.user,
             age = since_epoch.as_secs().saturating_sub(started),
         );
     }
-    Ok(lines)
+    lines
 }
 
-/// Formats a Unix time in the local time zone. SQLite does the same for x2goserver.
-fn local_time(sqlite: &Connection, time: u64) -> rusqlite::Result<String> {
-    let query = "SELECT strftime('%Y-%m-%dT%H:%M:%S', ?1, 'unixepoch', 'localtime')";
-    // IDs can contain any number. Times after the year 9999 become NULL.
-    let time = i64::try_from(time).unwrap_or(i64::MAX);
-    let text: Option<String> = sqlite.query_row(query, [time], |row| row.get(0))?;
-    Ok(text.unwrap_or_default())
+/// Empty after the year 9999, since IDs can contain any number.
+fn local_time(time: u64) -> String {
+    let local = times::local_date_time(time);
+    local.map_or_else(String::new, |it| {
+        it.strftime("%Y-%m-%dT%H:%M:%S").to_string()
+    })
 }
 
 #[cfg(test)]
@@ -64,7 +58,7 @@ mod tests {
             ),
             (node, session("alice-51-18446744073709551615_stD")),
         ];
-        let lines = super::format_all(&sessions, Duration::from_secs(1_795_323_536)).unwrap();
+        let lines = super::format_all(&sessions, Duration::from_secs(1_795_323_536));
         let lines: Vec<Vec<&str>> = lines
             .lines()
             .map(|line| line.split('|').collect())

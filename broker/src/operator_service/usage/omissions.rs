@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::usage::describe_gaps;
 use proto::v1::UsageGap;
-use runtime::local_time;
+use times::local_time;
 
 use crate::farm::names::first_names;
 

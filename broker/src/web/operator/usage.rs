@@ -39,7 +39,7 @@ pub(super) async fn show(
     Extension(operator): Extension<Operator>,
 ) -> Response {
     let frame = page.frame(&operator);
-    let days = runtime::local_days(N_DAYS, frame.now);
+    let days = times::local_days(N_DAYS, frame.now);
     let from = days.first().map_or(frame.now, |(_, day)| day.start);
     let view = page.sources.farm.feed.view();
     let ask = |server: &Server, mut request: UsageRequest| -> Call {
