@@ -81,10 +81,7 @@ const OURS: &[(&str, &[&str])] = &[
         "broker/setup",
         &["broker", "logins", "pki", "proto", "provision", "runtime"],
     ),
-    (
-        "broker/tools",
-        &["broker", "ctl", "pki", "proto", "runtime"],
-    ),
+    ("broker/tools", &["broker", "pki", "proto", "runtime"]),
     (
         "tests",
         &[

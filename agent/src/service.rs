@@ -469,20 +469,9 @@ pub fn verdict_to_wire(verdict: Verdict) -> v1::admit_response::Verdict {
         }),
         Verdict::Reserve => Wire::Admitted(v1::Admitted {}),
         Verdict::Refused(why) => Wire::Refused(v1::Refused {
-            reason: known_to_all_replicas(why).into(),
+            reason: why.into(),
             exact_reason: why.into(),
         }),
-    }
-}
-
-/// Returns the reason to which replicas of earlier versions react in the right way.
-fn known_to_all_replicas(why: Refusal) -> Refusal {
-    match why {
-        // They ask only other servers.
-        Refusal::NoAccount | Refusal::NoSession => Refusal::WrongNode,
-        // They ask again if the other servers refuse, too.
-        Refusal::StartFailed | Refusal::WouldFail => Refusal::Crowded,
-        known => known,
     }
 }
 
@@ -503,17 +492,3 @@ pub(crate) const MAX_WATCHES: usize = 64;
 const MAX_QUEUED_EVENTS: usize = 16;
 /// The largest valid request has the commands of all session profiles.
 const MAX_REQUEST_BYTES: usize = 64 * 1024;
-
-#[cfg(test)]
-mod tests {
-    use super::{Refusal, known_to_all_replicas};
-
-    #[test]
-    fn released_replicas_know_each_reason() {
-        // The last one that they know.
-        let last = i32::from(Refusal::Full);
-        for why in (1_i32..).map_while(|number| Refusal::try_from(number).ok()) {
-            assert!(i32::from(known_to_all_replicas(why)) <= last, "{why:?}");
-        }
-    }
-}

@@ -93,8 +93,6 @@ struct Parts {
     audit: Audit,
 }
 
-/// How soon a desktop notices that its AUTHID has been used.
-const USED_POLL: Duration = Duration::from_secs(2);
 /// With the time for which an answer is reused, a desktop closes within a minute of a lock.
 const RECHECK_PAUSE: Duration = Duration::from_secs(25);
 /// How the audience of a page for users begins.
@@ -198,7 +196,7 @@ impl Authenticator {
             .ended
             .list
             .learn(Scope::of_login(&facts), now.max(facts.first));
-        // For brokers of version 0.2.0, and for the time after later logouts have displaced the entry.
+        // For the time after later logouts have displaced the entry.
         let _or_used_before = shared.use_up(&facts, now);
         facts.user
     }
@@ -218,12 +216,6 @@ impl Authenticator {
             return;
         };
         let login = shared.ended.login_of(&facts).await;
-        // A broker of version 0.2.0 reports a logout only as a used AUTHID.
-        let used = async {
-            while !shared.used_authids().contains(&facts) {
-                sleep(USED_POLL).await;
-            }
-        };
         let refused = async {
             let (Mechanism::Pam, Some(user)) = (&config.mechanism, &facts.user) else {
                 return pending().await;
@@ -245,7 +237,6 @@ impl Authenticator {
         };
         tokio::select! {
             () = shared.ended.list.wait_for_end(&login) => {}
-            () = used => {}
             () = refused => {}
         }
     }

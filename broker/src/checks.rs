@@ -419,7 +419,6 @@ fn sign_on(host: &Host) -> Vec<Problem> {
     }
     match host.runtime.block_on(pam.describe_sign_on()) {
         Ok(answer) => answer.problems,
-        Err(error @ PamError::NoSignOn) => vec![Problem::new(Code::SignOnFails, error.to_string())],
         // Another check reports this.
         Err(_) => Vec::new(),
     }

@@ -37,6 +37,7 @@ pub mod live_config;
 pub mod net;
 pub mod operator_service;
 pub mod placement;
+mod previous_release;
 pub mod process;
 pub mod profiles;
 pub mod requests;

@@ -46,6 +46,7 @@ use crate::farm::view::FarmView;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
+use crate::previous_release;
 use crate::process::Phase;
 use crate::telemetry::audit::{Field, Record};
 pub(crate) use check_login::Reader;
@@ -121,7 +122,7 @@ impl Operator for OperatorService {
             replicas: farm.replicas(),
             warnings,
             problems: problems.into_iter().map(Into::into).collect(),
-            knows_problems: true,
+            knows_problems: previous_release::KNOWS_PROBLEMS,
             has_spare_ca: pki::SpareCa::of_this_host().exists(),
         }))
     }
@@ -186,7 +187,7 @@ impl Operator for OperatorService {
         Ok(Response::new(CompareFilesResponse {
             notes,
             problems,
-            knows_problems: true,
+            knows_problems: previous_release::KNOWS_PROBLEMS,
         }))
     }
 

@@ -1,7 +1,7 @@
 // The types of the JSON messages that the pages exchange with the broker and with x2gobroker-screen. Rust's tests write
 // an example of each into samples/, and tsc checks these against the types. Browsers load neither.
 //
-// A page also meets brokers and servers of older versions, which lack the optional fields.
+// Some fields are only for pages of the previous release; see the modules previous_release.
 
 /** @typedef {{ id: string, values: { [name: string]: Text } }} Sentence */
 /** Sentences to translate, and words to show as they are. @typedef {(string | Sentence)[]} Text */
@@ -21,7 +21,7 @@
  *   | { is: "warning", text: string }
  *   | { is: "address", address: string }
  *   | { is: "shown", server: string, session: string, has_frames?: boolean }
- *   | { is: "end", text: string, may_pass: boolean, needs_login: boolean, next?: NextAction, stuck?: Place | null,
+ *   | { is: "end", text: string, may_pass: boolean, needs_login: boolean, next: NextAction, stuck?: Place | null,
  *       others?: OtherSession[], has_logged_out?: boolean }} ServerMessage
  */
 
@@ -39,7 +39,7 @@
  * @typedef {MenuEntry
  *   | { is: "windows", windows: ListedWindow[] }
  *   | { is: "menu", n_entries: number }
- *   | { is: "failed", text: string, message?: Text }} ApplicationMessage
+ *   | { is: "failed", message: Text }} ApplicationMessage
  */
 
 /**
@@ -60,7 +60,7 @@
  *   | { is: "opened", size: number }
  *   | { is: "done" }
  *   | { is: "closed", crc32: number, warning?: string | null, message?: Text | null }
- *   | { is: "failed", text: string, message?: Text }} FileReply
+ *   | { is: "failed", message: Text }} FileReply
  */
 
 export {};

@@ -57,18 +57,8 @@ impl CaOutage {
 
     /// Returns the CA's address and the deadline, if this is a problem of this kind.
     pub fn facts_in(problem: &Problem) -> Option<(&str, u64)> {
-        match &problem.cause {
-            _ if problem.code != Code::CaUnreachable => None,
-            Some(address) => (problem.deadline > 0).then_some((address, problem.deadline)),
-            // Version 0.4.0 sends only this sentence.
-            None => {
-                let (date, rest) = problem
-                    .text
-                    .strip_prefix("logins fail from ")?
-                    .split_once(" on, because the CA at ")?;
-                Some((rest.split(' ').next()?, parse_rfc3339(date)?.as_secs()))
-            }
-        }
+        (problem.code == Code::CaUnreachable && problem.deadline > 0)
+            .then_some((&problem.cause, problem.deadline))
     }
 
     pub(crate) fn problem(&self) -> Problem {

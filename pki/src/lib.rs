@@ -38,6 +38,7 @@ mod identity;
 pub mod join;
 mod join_token;
 mod name;
+mod previous_release;
 pub mod renewal;
 mod renewal_schedule;
 mod revocation;

@@ -68,9 +68,7 @@ pub async fn reach_ca(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
 #[derive(Clone, Copy, Debug)]
 pub enum CertificateStatus {
     Missing,
-    Accepted {
-        can_leave: bool,
-    },
+    Accepted,
     /// It was revoked, has expired, or was copied by hand.
     Unusable,
 }
@@ -128,12 +126,7 @@ async fn ask_for_status(dir: &Path, clock: &Clock) -> anyhow::Result<Certificate
     // accepts connections without a certificate.
     for _attempt in 0..2 {
         match fetch_roster(dir, clock).await {
-            Ok(roster) => {
-                let is_agent = dir.ends_with(Role::Agent.as_str());
-                let can_leave =
-                    roster.is_some_and(|roster| is_agent || roster.lets_all_roles_leave);
-                return Ok(CertificateStatus::Accepted { can_leave });
-            }
+            Ok(_roster) => return Ok(CertificateStatus::Accepted),
             Err(error) if error.is::<Elapsed>() => return Err(error),
             Err(_) => drop(
                 member

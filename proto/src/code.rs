@@ -482,6 +482,9 @@ codes! {
     /// Users are asked to try again, because the server with their desktop can't resume it.
     UsersWait = "users-wait", Warning, stops_logins: false,
         General("repair the server, or give them new desktops elsewhere with x2gobrokerctl stop-waiting");
+    /// A server or a broker is older than the previous release.
+    VersionTooOld = "version-too-old", Error, stops_logins: false,
+        Always("update its packages");
     /// The certificate for HTTPS or the xpra gateway expires soon, or has expired.
     WebCertificateExpires = "web-certificate-expires", Error, stops_logins: false,
         Always("get a new one");

@@ -25,7 +25,7 @@ pub struct LoginFacts {
     pub user: Option<BrokerUser>,
     /// The name of the user's account at the time of the login, if the authservice has found one.
     pub account: Option<String>,
-    /// Whether the user came through single sign-on. Version 0.5.0 does not note that.
+    /// Whether the user came through single sign-on.
     pub is_sign_on: bool,
     /// The address of the client.
     pub client: IpAddr,

@@ -192,13 +192,13 @@ pub struct NodeState {
     pub counts: Counts,
     /// Absent until the first measurement.
     pub load: Option<Load>,
-    /// Absent until the first measurement, and for agents of earlier versions.
+    /// Absent until the first measurement.
     pub demand: Option<Demand>,
     /// Whether the server accepts new sessions.
     pub readiness: Readiness,
     /// The time of a scheduled shutdown or reboot, as Unix time. The server stays ready.
     pub shutdown_at: Option<u64>,
-    /// When an operator has ordered the current drain, as Unix time. Absent for agents of earlier versions.
+    /// When an operator has ordered the current drain, as Unix time.
     pub drained_at: Option<u64>,
 }
 

@@ -28,8 +28,8 @@ pub struct Problem {
     pub remedy: String,
     /// Unix time; 0 if unknown.
     pub since: u64,
-    /// Tells different faults with the same code and place apart. None if the problem comes from version 0.4.0 or older.
-    pub cause: Option<String>,
+    /// Tells different faults with the same code and place apart.
+    pub cause: String,
     /// When logins will fail, as Unix time; 0 if there is no such time.
     pub deadline: u64,
 }
@@ -67,7 +67,7 @@ impl Problem {
             subject: None,
             text: text.into(),
             since: 0,
-            cause: Some(String::new()),
+            cause: String::new(),
             deadline: 0,
         }
     }
@@ -97,7 +97,7 @@ impl Problem {
     #[must_use]
     pub fn with_cause(self, cause: impl Into<String>) -> Self {
         Self {
-            cause: Some(cause.into()),
+            cause: cause.into(),
             ..self
         }
     }
@@ -236,7 +236,7 @@ impl From<v1::Problem> for Problem {
             text: wire.text,
             remedy: wire.remedy,
             since: wire.since,
-            cause: wire.cause,
+            cause: wire.cause.unwrap_or_default(),
             deadline: wire.deadline,
         }
     }
@@ -259,7 +259,7 @@ impl From<Problem> for v1::Problem {
             text: problem.text,
             remedy: problem.remedy,
             since: problem.since,
-            cause: problem.cause,
+            cause: Some(problem.cause),
             deadline: problem.deadline,
         }
     }
@@ -339,6 +339,7 @@ mod tests {
             severity: severity.to_owned(),
             text: text.to_owned(),
             remedy: remedy.to_owned(),
+            cause: Some(String::new()),
             ..v1::Problem::default()
         }
     }
@@ -384,9 +385,8 @@ mod tests {
             key: Some("seeds b1:7465".to_owned()),
             ..wire("port-closed", "error", "no connection", remedy)
         };
-        let mut problem = Problem::new(Code::PortClosed, "no connection")
+        let problem = Problem::new(Code::PortClosed, "no connection")
             .about(Subject::Seed("b1:7465".to_owned()));
-        problem.cause = None;
         assert_eq!(format!("{problem:#}"), "seeds b1:7465: no connection");
         assert_eq!(Problem::from(released.clone()), problem);
         assert_eq!(v1::Problem::from(problem), released);

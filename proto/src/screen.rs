@@ -1,8 +1,7 @@
 //! The protocol between a replica and `x2gobroker-screen`, which sshd runs for the user of a browser.
 //!
 //! The broker sends a [`ScreenRequest`] after its length in two bytes. The program writes a [`Report`] per line. After
-//! [`Report::Shows`], both sides continue with VNC (RFC 6143). After [`Report::Frames`], they continue with frames, which
-//! also carry sound and files. Only the page and the program read them.
+//! [`Report::Frames`], both sides continue with frames, which carry VNC (RFC 6143), sound and files. Only the page and the program read them.
 //!
 //! The program exits with 0 when the session is suspended or has ended, or after [`Report::Replaced`]. Otherwise, its
 //! standard error has the reason. If its input ends, the session keeps running for [`LINGER`]. SIGTERM suspends the
@@ -161,11 +160,9 @@ impl BrowserSshd {
     /// Returns what the server needs to show sessions of this kind; None if it has everything.
     pub fn remedy_for(&self, kind: SessionKind) -> Option<&'static str> {
         if kind.is_kdrive() && !self.shows_kdrive {
-            Some(
-                "KDrive needs x2goserver-x2gokdrive, x2gokdriveclient and an agent newer than 0.4.0",
-            )
+            Some("KDrive needs x2goserver-x2gokdrive and x2gokdriveclient")
         } else if kind.is_rootless() && !self.shows_rootless {
-            Some("applications need openbox and an agent newer than 0.4.0")
+            Some("applications need openbox")
         } else {
             None
         }
@@ -181,11 +178,9 @@ pub struct ScreenRequest {
     pub clipboard: Clipboard,
     /// The address of the browser, for the session database.
     pub client: IpAddr,
-    /// The user's sessions on this server that the selection has counted. None if the broker understands only
-    /// [`Report::Shows`].
-    pub known: Option<Vec<SessionId>>,
-    /// None if the page or the broker understands only plain VNC.
-    pub tab: Option<Tab>,
+    /// The user's sessions on this server that the selection has counted.
+    pub known: Vec<SessionId>,
+    pub tab: Tab,
     pub has_sound: bool,
     pub files: Files,
     pub locales: Locales,
@@ -218,9 +213,7 @@ pub enum Report {
     Hangs,
     /// x2goagent has gone without shutting down. On standard error, too.
     Crashed,
-    /// VNC begins.
-    Shows(SessionId),
-    /// Frames begin. Only for a request with a [`Tab`].
+    /// Frames begin.
     Frames(SessionId),
     /// Another client has the desktop, so a [`Tab`] that reconnects does not get it.
     Taken,
@@ -306,12 +299,13 @@ impl ScreenRequest {
             allows_paste: self.clipboard.allows_paste,
             allows_copy: self.clipboard.allows_copy,
             client: self.client.to_string(),
-            known: self.known.map(|ids| v1::KnownSessions {
-                ids: ids.iter().map(ToString::to_string).collect(),
+            known: Some(v1::KnownSessions {
+                ids: self.known.iter().map(ToString::to_string).collect(),
             }),
-            tab: self
-                .tab
-                .map(|Tab { id, reconnects }| v1::Tab { id, reconnects }),
+            tab: Some(v1::Tab {
+                id: self.tab.id,
+                reconnects: self.tab.reconnects,
+            }),
             has_sound: self.has_sound,
             allows_upload: self.files.allows_upload,
             allows_download: self.files.allows_download,
@@ -343,12 +337,18 @@ impl ScreenRequest {
             client: wire.client.parse().or(Err(wrong("client")))?,
             known: wire
                 .known
-                .map(|known| known.ids.iter().map(|id| SessionId::parse(id)).collect())
-                .transpose()
-                .or(Err(wrong("known")))?,
+                .and_then(|known| {
+                    known
+                        .ids
+                        .iter()
+                        .map(|id| SessionId::parse(id).ok())
+                        .collect()
+                })
+                .ok_or_else(|| wrong("known"))?,
             tab: wire
                 .tab
-                .map(|v1::Tab { id, reconnects }| Tab { id, reconnects }),
+                .map(|v1::Tab { id, reconnects }| Tab { id, reconnects })
+                .ok_or_else(|| wrong("tab"))?,
             has_sound: wire.has_sound,
             files: Files {
                 allows_upload: wire.allows_upload,
@@ -370,7 +370,6 @@ impl Report {
             "found" => Some(Self::Found(rest.split(' ').map(id).collect::<Option<_>>()?)),
             "crashed" => Some(Self::Crashed),
             "hangs" => Some(Self::Hangs),
-            "shows" => Some(Self::Shows(id(rest)?)),
             "frames" => Some(Self::Frames(id(rest)?)),
             "taken" => Some(Self::Taken),
             "replaced" => Some(Self::Replaced),
@@ -400,7 +399,6 @@ impl fmt::Display for Report {
             }
             Self::Crashed => f.write_str("crashed"),
             Self::Hangs => f.write_str("hangs"),
-            Self::Shows(id) => write!(f, "shows {id}"),
             Self::Frames(id) => write!(f, "frames {id}"),
             Self::Taken => f.write_str("taken"),
             Self::Replaced => f.write_str("replaced"),
@@ -541,9 +539,6 @@ mod tests {
     #[test]
     fn reports_are_found_after_the_output_of_a_shell() {
         let id = SessionId::parse("ann-50-1_stDMATE_dp24").unwrap();
-        let shows = Report::Shows(id.clone());
-        // Brokers of version 0.2.0 look for this text.
-        assert_eq!(shows.to_string(), format!("x2gobroker-screen shows {id}"));
         let found = Report::Found(vec![id.clone(), id.clone()]);
         let simple = [
             Report::InUse,
@@ -558,7 +553,7 @@ mod tests {
             Report::NoWindow(Vec::new()),
             Report::NoWindow(vec![id.clone(), id.clone()]),
         ];
-        for report in simple.into_iter().chain([shows, found, Report::Frames(id)]) {
+        for report in simple.into_iter().chain([found, Report::Frames(id)]) {
             assert_eq!(Report::parse(&format!("Welcome!{report}")), Some(report));
         }
         for other in [
@@ -574,10 +569,10 @@ mod tests {
     fn request_round_trips() {
         let id = SessionId::parse("ann-50-1_stDMATE_dp24").unwrap();
         for (mode, known) in [
-            ("both", None),
-            ("client", Some(vec![])),
-            ("server", Some(vec![id])),
-            ("none", None),
+            ("both", vec![]),
+            ("client", vec![]),
+            ("server", vec![id]),
+            ("none", vec![]),
         ] {
             let request = ScreenRequest {
                 session: ScreenSession::Start(crate::SessionKind::Desktop, "MATE".to_owned()),
@@ -585,11 +580,11 @@ mod tests {
                 keyboard: Keyboard::parse("ch(fr)").unwrap(),
                 clipboard: Clipboard::parse(mode).unwrap(),
                 client: "fd77::20".parse().unwrap(),
-                tab: known.as_ref().map(|known| Tab {
+                tab: Tab {
                     id: 7,
                     reconnects: known.is_empty(),
-                }),
-                has_sound: known.is_none(),
+                },
+                has_sound: mode == "both",
                 files: Files::parse(mode).or(Files::parse("upload")).unwrap(),
                 locales: Locales::from_names(["pt_BR", "sr@latin"].into_iter()),
                 known,
@@ -605,17 +600,7 @@ mod tests {
     }
 
     #[test]
-    fn older_server_finds_no_session_in_a_request_for_another_kind() {
-        use prost::Message as _;
-
-        /// The fields in which version 0.4.0 looks for the session.
-        #[derive(PartialEq, prost::Message)]
-        struct Released {
-            #[prost(string, optional, tag = "1")]
-            start: Option<String>,
-            #[prost(string, optional, tag = "2")]
-            resume: Option<String>,
-        }
+    fn request_names_each_kind_but_a_shared_desktop() {
         for letter in "DRPKAS".chars() {
             let kind = crate::SessionKind::from_letter(letter).unwrap();
             let request = ScreenRequest {
@@ -624,8 +609,11 @@ mod tests {
                 keyboard: Keyboard::default(),
                 clipboard: Clipboard::default(),
                 client: "::1".parse().unwrap(),
-                known: None,
-                tab: None,
+                known: Vec::new(),
+                tab: Tab {
+                    id: 7,
+                    reconnects: false,
+                },
                 has_sound: false,
                 files: Files::default(),
                 locales: Locales::default(),
@@ -633,8 +621,6 @@ mod tests {
             let frame = request.clone().into_frame().unwrap();
             let read = ScreenRequest::from_bytes(&frame[2..]).ok();
             assert_eq!(read, (letter != 'S').then_some(request));
-            let released = Released::decode(&frame[2..]).unwrap();
-            assert_eq!(released == Released::default(), letter != 'D');
         }
     }
 

@@ -29,7 +29,7 @@ macro_rules! plural {
     };
 }
 
-/// `Display` gives English, for logs and for older hosts.
+/// `Display` gives English, for logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Text(Vec<Part>);
 

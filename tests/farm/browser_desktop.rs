@@ -320,7 +320,6 @@ fn assert_only_novnc_is_loaded_and_cached(user: &User<'_>) {
             "no-cache",
         ),
         ("scripts/other/novnc/core/rfb.js", "no-cache"),
-        ("scripts/other/desktop/main.js", "no-store"),
     ] {
         let fetch =
             format!("fetch(`{path}`).then((answer) => answer.headers.get(`cache-control`))");

@@ -129,21 +129,6 @@ fn doctor_on_a_server_reports_its_problem_once() {
         .collect();
     let remedy = "create the group, or correct this key in the configuration";
     assert_eq!(about_group, [["s1", "group-missing", "warning", remedy]]);
-
-    // An agent of 0.2.0 does not know --json.
-    let older = format!("#!/bin/sh\n[ $# = 1 ] || exit 2\nexec {agentd} --check\n");
-    site.lab
-        .write(SERVER, "root", "/run/older", &older)
-        .unwrap();
-    site.script(
-        SERVER,
-        "rm /usr/sbin/x2gobroker-agentd; install /run/older /usr/sbin/x2gobroker-agentd",
-    );
-    let text = doctor("");
-    assert!(
-        text.contains("s1: x2gobroker-agentd: operators: there is no group"),
-        "{text}"
-    );
 }
 
 /// Waits until doctor on the first broker host prints all these texts.

@@ -118,7 +118,6 @@ const COPY: &str = "x2gobroker-setup --from - </lab/bundle 2>&1";
 const ASK_FOR_CODES: &str = "echo 'auth required pam_google_authenticator.so secret=/srv/codes/${USER} user=root' >>/etc/pam.d/common-auth";
 /// The last line is a scratch code, which does not depend on the time.
 const ENROL: &str = r#"(umask 77; mkdir /srv/codes; printf 'JBSWY3DPEHPK3PXP\n" TOTP_AUTH\n12345678\n' >/srv/codes/bob)"#;
-/// The only way in version 0.3.0.
 const SET_SEPARATOR: &str = r"cd /run/systemd/system; mkdir x2gobroker-authservice.service.d
     printf '[Service]\nExecStart=\nExecStart=/usr/sbin/x2gobroker-authservice --code-separator :\n' \
         >x2gobroker-authservice.service.d/codes.conf

@@ -130,7 +130,7 @@ fn start<'a>(
     direction: Direction,
 ) -> Vec<ShownSession<'a>> {
     let open = |variant: Variant| {
-        let query = format!("profile={}-{direction:?}&tab=1", variant.name);
+        let query = format!("profile={}-{direction:?}", variant.name);
         (Tab::open(host.lab, BROKER, &variant.name, &query), variant)
     };
     let opened = Vec::from_iter(variants.into_iter().map(open));

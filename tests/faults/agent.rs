@@ -291,9 +291,7 @@ impl Agent for Service {
     ) -> Answer<v1::TakeTurnResponse> {
         let request = request.get_ref();
         let mut queues = self.wires.queues.lock().unwrap();
-        let queue = queues
-            .get_mut(&self.host)
-            .ok_or_else(|| Status::unimplemented("version 0.2.0"))?;
+        let queue = queues.get_mut(&self.host).unwrap();
         let user = Username::parse(&request.user).unwrap();
         let now = tokio::time::Instant::now().into_std();
         let position = queue

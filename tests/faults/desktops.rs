@@ -17,7 +17,7 @@ use proto::SessionState;
 use tests::faults::setting;
 
 use crate::for_each_seed;
-use scene::{Ending, Event, Peers, Script, Wait, play};
+use scene::{Ending, Event, Script, Wait, play};
 
 const LOGINS: [BrowserLogin; 3] = [Key, KeyAndPrompts, Password];
 /// For a start, a resume and a takeover.
@@ -31,7 +31,6 @@ fn calm(login: BrowserLogin, session: Option<SessionState>) -> Script {
     Script {
         login,
         session,
-        peers: Peers::Current,
         events: Vec::new(),
         ending: Ending::Suspension,
     }
@@ -53,14 +52,12 @@ fn all_calm() -> impl Iterator<Item = Script> {
 #[test]
 fn desktop_is_shown_and_its_end_has_the_right_button() {
     for script in all_calm() {
-        for (peers, ending, expected) in [
-            (Peers::Current, Ending::Suspension, "open"),
-            (Peers::Current, Ending::Termination, "start"),
-            (Peers::Current, Ending::LostConnection, "retry"),
-            (Peers::Version0_2, Ending::Suspension, "open"),
+        for (ending, expected) in [
+            (Ending::Suspension, "open"),
+            (Ending::Termination, "start"),
+            (Ending::LostConnection, "retry"),
         ] {
             let recording = play(&Script {
-                peers,
                 ending,
                 ..script.clone()
             });
@@ -97,18 +94,12 @@ fn each_event_at_each_wait_gives_the_same_messages_again() {
     let folder = env::var_os("X2GOBROKER_RECORD");
     let mut scripts = Vec::new();
     for script in all_calm() {
-        for peers in [Peers::Current, Peers::Version0_2] {
-            let script = Script {
-                peers,
-                ..script.clone()
-            };
-            scripts.extend(Ending::ALL.map(|ending| Script {
-                ending,
-                ..script.clone()
-            }));
-            for wait in play(&script).waits {
-                scripts.extend(Event::ALL.map(|event| with_event(&script, wait, event)));
-            }
+        scripts.extend(Ending::ALL.map(|ending| Script {
+            ending,
+            ..script.clone()
+        }));
+        for wait in play(&script).waits {
+            scripts.extend(Event::ALL.map(|event| with_event(&script, wait, event)));
         }
     }
     let differs = |script: &&Script| {
@@ -125,7 +116,7 @@ fn each_event_at_each_wait_gives_the_same_messages_again() {
     };
     let played = scripts
         .iter()
-        .step_by(if folder.is_some() { 1 } else { 61 });
+        .step_by(if folder.is_some() { 1 } else { 31 });
     let different = Vec::from_iter(played.filter(differs).map(Script::to_string));
     assert!(different.is_empty(), "{different:#?}");
 }
@@ -136,9 +127,6 @@ fn promises_hold_for_random_sequences_of_events() {
         let rng = &mut Rng::with_seed(seed);
         let mut script = calm(rng.choice(LOGINS).unwrap(), rng.choice(SESSIONS).unwrap());
         script.ending = rng.choice(Ending::ALL).unwrap();
-        if rng.u8(..6) == 0 {
-            script.peers = Peers::Version0_2;
-        }
         for _ in 0..rng.u8(1..=4) {
             let delay = Duration::from_millis(rng.u64(..2000));
             script.events.push((

@@ -47,7 +47,7 @@ pub(crate) struct Wires {
     /// The hosts that run a broker or our agent.
     pub(crate) mesh: Vec<HostName>,
     pub(crate) databases: Databases,
-    /// The queues for browsers. An agent without one acts as version 0.2.0.
+    /// The queues for browsers.
     pub(crate) queues: Mutex<BTreeMap<HostName, Queue>>,
     /// Each call to a queue: the server, the user and the ticket.
     pub(crate) tickets: Mutex<BTreeSet<(HostName, Username, u64)>>,

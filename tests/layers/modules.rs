@@ -12,6 +12,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
     (
         "broker/src",
         &[
+            "previous_release",
             "ini",
             "config_keys",
             "keyed_limiter",
@@ -203,6 +204,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
     (
         "pki/src",
         &[
+            "previous_release",
             "name",
             "store",
             "certificate",

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 import { Connection } from "../../broker/static/desktop/connection.js";
-import { ECHO, FrameReader, frame, VNC } from "../../broker/static/desktop/frames.js";
+import { FrameReader, frame } from "../../broker/static/desktop/frames.js";
 import { Clock } from "./fakes.mjs";
 
-const SHOWN = { is: "shown", server: "s1", session: "ann-50", has_frames: true };
+const SHOWN = { is: "shown", server: "s1", session: "ann-50" };
 
 function open() {
   const page = { clock: new Clock(), sockets: [], frames: [], onState() {}, onPrompt() {}, onHeartbeat() {} };
@@ -81,13 +81,11 @@ test("nothing is repeated for which sshd asks questions", () => {
   }
 });
 
-test("each end has its button, also with a broker of version 0.2.0", () => {
+test("each end has its button", () => {
   for (const [before, end, next] of [
     [[SHOWN], { next: "start" }, "start"],
     [[SHOWN], { next: "retry" }, "retry"],
-    [[SHOWN], {}, "open"],
-    [[], {}, "retry"],
-    [[SHOWN], { needs_login: true }, "login"],
+    [[], { next: "login" }, "login"],
   ]) {
     const page = open();
     page.tell(...before, { is: "end", text: "Why.", may_pass: false, ...end });
@@ -100,17 +98,8 @@ test("a new address is named as the reason for a new login", () => {
   page.tell({ is: "address", address: "192.0.2.1" }, SHOWN);
   page.socket.onclose();
   page.clock.advance(250);
-  page.tell({ is: "address", address: "192.0.2.2" }, { is: "end", text: "", needs_login: true, next: "login" });
+  page.tell({ is: "address", address: "192.0.2.2" }, { is: "end", text: "", next: "login" });
   assert.match(page.connection.state.text, /from 192.0.2.1 to 192.0.2.2/);
-});
-
-test("without frames, only VNC passes", () => {
-  const page = open();
-  page.tell({ is: "shown", session: "ann-50" });
-  page.connection.send(ECHO, Uint8Array.of(1));
-  page.connection.send(VNC, Uint8Array.of(2));
-  page.socket.onmessage({ data: Uint8Array.of(3).buffer });
-  assert.deepEqual([page.socket.sent, page.frames], [[[2]], [[VNC, 3]]]);
 });
 
 test("frames are found wherever the stream is cut", () => {

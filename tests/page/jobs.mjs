@@ -25,8 +25,7 @@ class Site {
   onOrder = () => {};
   #upload = null;
 
-  constructor(capabilities = { folders: true }) {
-    this.capabilities = capabilities;
+  constructor() {
     this.connect();
   }
 
@@ -35,7 +34,7 @@ class Site {
     const transfers = new Transfers((channel, content) => {
       const order = channel === FILE_DATA ? { do: "data", text: new TextDecoder().decode(content) } : fromJson(content);
       if (waiting.push(order) === 1) setImmediate(answerAll);
-    }, () => 0, this.capabilities);
+    }, () => 0);
     const answerAll = () => {
       this.nRoundTrips++;
       this.mostWaiting = Math.max(this.mostWaiting, waiting.length);
@@ -68,7 +67,7 @@ class Site {
       this.#upload = { path, text: "" };
       return { is: "created", folder: "/d" };
     }
-    if (!upload) return { is: "failed", text: "The transfer has ended" };
+    if (!upload) return { is: "failed", message: ["The transfer has ended."] };
     if (order.do === "data") this.#upload = { ...upload, text: upload.text + order.text };
     if (order.do === "finish") this.files.set(upload.path, { text: upload.text, crc32: order.crc32 });
     return { is: "done" };
@@ -137,7 +136,7 @@ test("failures are named together, and only they are repeated", async () => {
   const site = new Site();
   const files = many(4);
   const job = jobOf(files);
-  site.onOrder = (order) => order.text === "top/1" && { is: "failed", text: "Disk quota exceeded" };
+  site.onOrder = (order) => order.text === "top/1" && { is: "failed", message: ["Disk quota exceeded."] };
   Object.assign(files[2], { slice: () => files[2], arrayBuffer: async () => assert.fail("Unreadable") });
   await assert.rejects(site.run(job), { message: "2 of 4 could not be uploaded.\ntop/1: Disk quota exceeded.\ntop/2: Unreadable" });
   assert.deepEqual([...site.files.keys()], ["top/0", "top/3"]);
@@ -158,13 +157,6 @@ test("a job ends if it is cancelled, if the desktop has gone, or if each connect
     await assert.rejects(site.run(jobOf([file("large", "x".repeat(1_000_000)), file("next")])), reason);
     assert.equal(site.files.size, 0);
   }
-});
-
-test("a server of version 0.3.0 gets files, but no folder", async () => {
-  const site = new Site({});
-  await assert.rejects(site.run(jobOf(many(2))), /can't transfer folders/);
-  await site.run(jobOf([file("a"), file("b")]));
-  assert.deepEqual([...site.files.keys()], ["a", "b"]);
 });
 
 test("a tree beyond the limits is refused, and so is a loop", async () => {

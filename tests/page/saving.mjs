@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { resolveObjectURL } from "node:buffer";
 import { randomBytes } from "node:crypto";
 import test from "node:test";
+import { crc32 } from "node:zlib";
 import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "../../broker/static/desktop/frames.js";
 import { openSink } from "../../broker/static/desktop/saving.js";
 import { Transfers } from "../../broker/static/desktop/transfers.js";
@@ -10,7 +11,7 @@ const LARGE = randomBytes((16 << 20) + 1);
 // The timers that remove a download must not keep the tests running.
 globalThis.setTimeout = () => {};
 
-/** Downloads into a storage that keeps `store(bytes)` of each write, from a server that sends no checksum. */
+/** Downloads into a storage that keeps `store(bytes)` of each write. */
 async function download(store) {
   const result = { parts: [] };
   const stream = { write: (bytes) => result.parts.push(new Blob([store(bytes)])), close() {}, async abort() {} };
@@ -24,7 +25,7 @@ async function download(store) {
   let offset = 0;
   const transfers = new Transfers((_channel, content) => {
     const { length } = fromJson(content);
-    if (!length) return transfers.receive(FILE_ORDER, toJson({ is: offset ? "done" : "opened", size: LARGE.length }));
+    if (!length) return transfers.receive(FILE_ORDER, toJson({ is: offset ? "closed" : "opened", size: LARGE.length, crc32: crc32(LARGE) }));
     transfers.receive(FILE_DATA, LARGE.subarray(offset, offset + length));
     offset += length;
   }, () => 0);

@@ -4,8 +4,8 @@ import test from "node:test";
 const forms = Array.from({ length: 200 }, (_, count) => (count === 1 ? 0 : count % 10 === 2 && count % 100 !== 12 ? 1 : 2));
 const entries = { "{count} file": ["plik", "{count} pliki", "{count} plików"], "{name}: {text}": ["{text} ({name})"], "{size} KB": ["{size} kB"] };
 Object.assign(globalThis, { document: { body: { dataset: { texts: JSON.stringify({ entries, forms }) } }, documentElement: { lang: "pl" } } });
-const { plural, tr } = await import("../../broker/static/texts.js");
-const { fromServer, sizeText } = await import("../../broker/static/desktop/wording.js");
+const { plural, render, tr } = await import("../../broker/static/texts.js");
+const { sizeText } = await import("../../broker/static/desktop/wording.js");
 
 test("plurals and sizes follow the language of the page", () => {
   const counted = [1, 2, 1012, 1022].map((count) => plural("{count} file", "{count} files", count));
@@ -18,8 +18,7 @@ test("a text that the catalogue lacks is shown in English", () => {
   assert.equal(tr("constructor {toString}"), "constructor {toString}");
 });
 
-test("a server's text is translated, unless the server is too old", () => {
+test("a server's text is translated", () => {
   const message = [{ id: "{name}: {text}", values: { name: ["{text}"], text: [{ id: "New.", values: {} }] } }];
-  assert.equal(fromServer("unused", message), "New. ({text})");
-  assert.equal(fromServer("Permission denied", undefined), "Permission denied.");
+  assert.equal(render(message), "New. ({text})");
 });

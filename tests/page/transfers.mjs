@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import test from "node:test";
+import * as zlib from "node:zlib";
 import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "../../broker/static/desktop/frames.js";
 import { Window } from "../../broker/static/desktop/pipeline.js";
 import { Transfers } from "../../broker/static/desktop/transfers.js";
 import { readable } from "../../broker/static/desktop/wording.js";
 
-const SUCCESS = { create: "created", data: "done", finish: "done", open: "opened", close: "closed" };
+const SUCCESS = { mkdir: "created", create: "created", data: "done", finish: "done", open: "opened", close: "closed" };
 const FILE = { do: "open", path: "/a" };
 
 /** `answer` gets the name of each order, or "data". It may return nothing, as a server that hangs. */
@@ -15,12 +16,12 @@ function connect(answer) {
     const found = answer(order);
     if (found) setImmediate(() => (found.buffer ? transfers.receive(FILE_DATA, found) : transfers.receive(FILE_ORDER, toJson(found))));
   }, () => 0);
-  return { transfers, watcher: { signal: new AbortController().signal, onProgress() {}, onSettled() {} } };
+  return { transfers, watcher: { signal: new AbortController().signal, onFolder() {}, onProgress() {}, onSettled() {} } };
 }
 
 test("a download is handed over only when it is whole", async () => {
   for (const [missing, expected] of [[0, "finish 100000"], [1, "discard 0"]]) {
-    const { transfers, watcher } = connect((order) => (order.length ? new Uint8Array(order.length - missing) : { is: order.do === "open" ? "opened" : "done", size: 100_000 }));
+    const { transfers, watcher } = connect((order) => (order.length ? new Uint8Array(order.length - missing) : { is: SUCCESS[order.do], size: 100_000, crc32: zlib.crc32(new Uint8Array(100_000)) }));
     let [nBytes, end] = [0, ""];
     const sink = { write: (bytes) => (nBytes += bytes.length), finish: () => (end = "finish"), discard: () => (end = "discard") };
     await transfers.download(FILE, async () => sink, watcher).catch(() => {});
@@ -30,10 +31,10 @@ test("a download is handed over only when it is whole", async () => {
 
 test("an archive ends with a short piece, and is handed over only if the server confirms it", async () => {
   for (const size of [1, 8192, 100_000]) {
-    for (const [closed, expected] of [["done", "finish"], ["failed", "discard"]]) {
+    for (const [closed, expected] of [["closed", "finish"], ["failed", "discard"]]) {
       let unread = new Uint8Array(size);
       const { transfers, watcher } = connect((order) => {
-        if (!order.length) return { is: order.do === "archive" ? "opened" : closed, size: 9000 };
+        if (!order.length) return { is: order.do === "archive" ? "opened" : closed, size: 9000, crc32: zlib.crc32(new Uint8Array(size)), message: [] };
         const piece = unread.subarray(0, order.length);
         unread = unread.subarray(order.length);
         return piece;

@@ -44,6 +44,7 @@ fn session_is_found_while_its_agent_stalls_or_restarts() {
             let user = user.clone();
             let answer = replica
                 .xpra_sessions(XpraSessionsRequest {
+                    login_name: user.clone(),
                     user,
                     ..XpraSessionsRequest::default()
                 })

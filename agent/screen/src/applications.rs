@@ -36,8 +36,6 @@ enum ApplicationMessage<'a> {
     },
     Entry(&'a Application),
     Failed {
-        /// For pages up to version 0.5.0.
-        text: String,
         message: Text,
     },
 }
@@ -122,10 +120,7 @@ fn serve_menu(
 fn failure(error: &anyhow::Error) -> ApplicationMessage<'static> {
     let message = error.downcast_ref::<Text>().cloned();
     let message = message.unwrap_or_else(|| format!("{error:#}.").into());
-    ApplicationMessage::Failed {
-        text: message.to_string(),
-        message,
-    }
+    ApplicationMessage::Failed { message }
 }
 
 fn send(output: &Output, message: &ApplicationMessage<'_>) -> Result<()> {

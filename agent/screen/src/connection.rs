@@ -82,11 +82,11 @@ fn read_request() -> Result<Vec<u8>> {
 
 /// Returns the sessions that have appeared since the broker has decided on a new one, as after a double click.
 fn uncounted_sessions(request: &ScreenRequest) -> Vec<SessionId> {
-    let (ScreenSession::Start(..), Some(known)) = (&request.session, &request.known) else {
+    if !matches!(request.session, ScreenSession::Start(..)) {
         return Vec::new();
-    };
+    }
     let mut sessions = own_sessions();
-    sessions.retain(|session| !known.contains(session) && !is_ending(session));
+    sessions.retain(|session| !request.known.contains(session) && !is_ending(session));
     sessions
 }
 

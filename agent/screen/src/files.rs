@@ -28,7 +28,7 @@ use super::idle::TransferActivity;
 use super::screen_lock::ScreenLock;
 use download::Download;
 use folders::{Listing, RawPath};
-use reason::{for_older_pages, reason_of};
+use reason::reason_of;
 pub(super) use upload::Leftover;
 use upload::{Fingerprint, Slot, Upload};
 
@@ -54,8 +54,7 @@ enum FileCommand {
     /// Gives a complete upload its name.
     Finish {
         size: u64,
-        /// Pages of version 0.3.0 send none.
-        crc32: Option<u32>,
+        crc32: u32,
     },
     /// Begins a download.
     Open {
@@ -103,14 +102,12 @@ enum FileReply {
     /// The end of a download, with the checksum of the bytes that were sent.
     Closed {
         crc32: u32,
-        /// What the download lacks, for the user.
         warning: Option<String>,
-        /// The same, for a page that translates it.
+        /// What the download lacks, for the user.
         message: Option<Text>,
     },
     /// With the reason, for the user. The transfer has ended.
     Failed {
-        text: String,
         message: Text,
     },
 }
@@ -186,10 +183,8 @@ impl FileServer {
                 ))))
                 .and_then(|command| self.handle(command)),
         };
-        answer.unwrap_or_else(|error| {
-            let message = reason_of(&error);
-            let text = for_older_pages(&message);
-            FileReply::Failed { text, message }
+        answer.unwrap_or_else(|error| FileReply::Failed {
+            message: reason_of(&error),
         })
     }
 
@@ -248,7 +243,7 @@ impl FileServer {
             }
             (FileCommand::Close, Transfer::Download(download)) => {
                 let (crc32, message) = download.close()?;
-                let warning = message.as_ref().map(for_older_pages);
+                let warning = message.as_ref().map(crate::previous_release::warning);
                 Ok(FileReply::Closed {
                     crc32,
                     warning,

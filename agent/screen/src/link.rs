@@ -49,20 +49,12 @@ pub(super) enum OwnerStatus {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Endpoints {
     pub(super) session: String,
-    /// The session's X display. Owners and connections of version 0.3.0 know only its name.
-    pub(super) display: Option<Display>,
+    /// The session's X display.
+    pub(super) display: Display,
     pub(super) session_display: String,
     pub(super) screen: Screen,
     /// The socket of the sound server, if there is one.
     pub(super) sound: Option<PathBuf>,
-}
-
-impl Endpoints {
-    pub(super) fn display(&self) -> Result<Display> {
-        self.display
-            .clone()
-            .map_or_else(|| Display::of_user(&self.session_display), Ok)
-    }
 }
 
 impl OwnerLink {

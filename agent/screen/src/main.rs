@@ -21,6 +21,7 @@ mod openbox;
 mod opus;
 mod owner;
 mod presentation;
+mod previous_release;
 mod processes;
 mod proxy;
 mod published;

@@ -84,7 +84,7 @@ impl Desktop {
     /// A start is not abandoned if the connection is lost, since that would leave x2goagent waiting.
     async fn open(runtime_dir: &RuntimeDir, first: &mut OwnerLink) -> Result<Self> {
         let mut request = read_request(first).await?;
-        let reconnects = request.tab.is_some_and(|tab| tab.reconnects);
+        let reconnects = request.tab.reconnects;
         if let ScreenSession::Resume(record) = &request.session
             && reconnects
             && !ClientState::becomes_suspended(&record.id).await
@@ -101,9 +101,7 @@ impl Desktop {
                 (session, proxy)
             }
             ScreenSession::Resume(record) => {
-                if request.known.is_some()
-                    && ClientState::read(&record.id) != ClientState::Suspended
-                {
+                if ClientState::read(&record.id) != ClientState::Suspended {
                     ensure!(!reconnects, Taken);
                     first.send(&OwnerStatus::InUse).await;
                     let Some(OwnerCommand::GoOn) = first.receive().await? else {
@@ -186,8 +184,8 @@ impl Desktop {
     fn endpoints(&self) -> Endpoints {
         Endpoints {
             session: self.session.id.to_string(),
-            display: Some(self.session.display.clone()),
-            session_display: self.session.display.name(),
+            display: self.session.display.clone(),
+            session_display: crate::previous_release::session_display(&self.session.display),
             screen: self.presentation.vnc.screen.clone(),
             sound: self.sound.socket(),
         }

@@ -56,7 +56,6 @@ struct Capabilities {
     sound: bool,
     upload: bool,
     download: bool,
-    /// Whether transfers can include folders.
     folders: bool,
     paste: bool,
     copy: bool,
@@ -88,7 +87,7 @@ impl Relay {
     pub(super) fn start(endpoints: Endpoints, mut request: ScreenRequest) -> Result<Self> {
         let session = SessionId::parse(&endpoints.session)?;
         request.clipboard = allowed_clipboard(&session, request.clipboard);
-        let display = endpoints.display()?;
+        let display = endpoints.display.clone();
         let mut keymap = Keymap::new(&display, &endpoints.screen.display)?;
         let clipboard = Clipboard::start(display.connect()?)?;
         if request.session.kind().is_kdrive() && request.clipboard.allows_copy {
@@ -112,23 +111,16 @@ impl Relay {
         if lock.is_locked() {
             output.send_plain(format!("{}\n", Report::Locked).as_bytes())?;
         }
-        let page = request.tab.map(|_| output.clone());
-        let from_page: Box<dyn Read + Send> = if request.tab.is_some() {
-            let activity = TransferActivity::new(display.connect()?)?;
-            output.send_plain(format!("{}\n", Report::Frames(session)).as_bytes())?;
-            let mut extras =
-                Extras::start(endpoints, &request, &output, activity, &leftover, &lock)?;
-            copy_picture(from_vnc, move |bytes| output.send(Channel::Vnc, bytes));
-            Box::new(VncReader::new(io::stdin(), move |channel, content| {
-                extras.receive(channel, content);
-            }))
-        } else {
-            output.send_plain(format!("{}\n", Report::Shows(session)).as_bytes())?;
-            copy_picture(from_vnc, move |bytes| output.send_plain(bytes));
-            Box::new(io::stdin())
-        };
+        let page = output.clone();
+        let activity = TransferActivity::new(display.connect()?)?;
+        output.send_plain(format!("{}\n", Report::Frames(session)).as_bytes())?;
+        let mut extras = Extras::start(endpoints, &request, &output, activity, &leftover, &lock)?;
+        copy_picture(from_vnc, move |bytes| output.send(Channel::Vnc, bytes));
+        let from_page = VncReader::new(io::stdin(), move |channel, content| {
+            extras.receive(channel, content);
+        });
         if let Some(lock_watch) = lock_watch {
-            lock_watch.start(move |is_locked| report_lock(is_locked, page.as_ref()));
+            lock_watch.start(move |is_locked| report_lock(is_locked, &page));
         }
         let (hearing, heard) = watch::channel(());
         thread::spawn(move || {
@@ -166,7 +158,7 @@ impl Extras {
             sound: endpoints.sound.is_some(),
             upload: request.files.allows_upload,
             download: request.files.allows_download,
-            folders: true,
+            folders: crate::previous_release::HAS_FOLDERS,
             paste: request.clipboard.allows_paste,
             copy: request.clipboard.allows_copy,
         };
@@ -182,7 +174,7 @@ impl Extras {
         });
         let mut applications = None;
         if request.session.kind().is_rootless() {
-            let display = endpoints.display()?;
+            let display = endpoints.display.clone();
             let started = applications.insert(Applications::start(
                 &endpoints.screen.display,
                 &display,
@@ -243,7 +235,7 @@ impl Extras {
                 // With the old layout, all characters still arrive.
                 let _failed = self
                     .runtime
-                    .block_on(async { self.endpoints.display()?.set_layout(&keyboard).await });
+                    .block_on(self.endpoints.display.set_layout(&keyboard));
             }
             ControlCommand::Activate { window } => self
                 .applications
@@ -256,8 +248,8 @@ impl Extras {
     }
 }
 
-/// Tells the broker, and the page if it reads frames.
-fn report_lock(is_locked: bool, page: Option<&Output>) {
+/// Tells the broker and the page.
+fn report_lock(is_locked: bool, page: &Output) {
     let report = if is_locked {
         Report::Locked
     } else {
@@ -265,7 +257,7 @@ fn report_lock(is_locked: bool, page: Option<&Output>) {
     };
     // If either is gone, the connection ends anyway.
     let _ = io::stderr().write_all(format!("{report}\n").as_bytes());
-    let _ = page.map(|page| page.send_json(Channel::Lock, &is_locked));
+    let _ = page.send_json(Channel::Lock, &is_locked);
 }
 
 fn copy_picture(mut from_vnc: UnixStream, send: impl Fn(&[u8]) -> io::Result<()> + Send + 'static) {

@@ -15,7 +15,7 @@ pub(super) enum Viewer {
 /// The parts of a connection's request that decide whether it gets the session.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
-    tab: Option<Tab>,
+    tab: Tab,
     clipboard: Clipboard,
 }
 
@@ -43,9 +43,7 @@ impl From<&ScreenRequest> for Claim {
 impl Viewer {
     /// `current` is the claim of the last connection that has got the session.
     pub(super) fn choose(&self, current: Claim, new: Claim, state: ClientState) -> Handover {
-        let is_unasked = new
-            .tab
-            .is_some_and(|tab| tab.reconnects && current.tab.is_none_or(|last| last.id != tab.id));
+        let is_unasked = new.tab.reconnects && current.tab.id != new.tab.id;
         match (state, self) {
             (ClientState::Suspended, _) => Handover::AfterSuspension,
             (_, Self::Attached(_)) if is_unasked => Handover::Refuse,
@@ -86,22 +84,19 @@ mod tests {
     async fn newest_tab_wins_unless_nobody_has_asked_for_it() {
         use ClientState::{InUse, Suspended};
         use Handover::{Accept, AfterSuspension, Refuse, WithNewRule};
-        let claim = |tab: Option<(u64, bool)>, clipboard| Claim {
-            tab: tab.map(|(id, reconnects)| Tab { id, reconnects }),
+        let claim = |(id, reconnects), clipboard| Claim {
+            tab: Tab { id, reconnects },
             clipboard: Clipboard::parse(clipboard).unwrap(),
         };
         let attached = &Viewer::Attached(OwnerLink::pair().0);
         let awaited = &Viewer::Awaited(Instant::now());
-        let [first, first_again] = [Some((1, false)), Some((1, true))];
-        let [second, second_again] = [Some((2, false)), Some((2, true))];
+        let [first, first_again] = [(1, false), (1, true)];
+        let [second, second_again] = [(2, false), (2, true)];
         let rows = [
             (attached, first, second, "both", InUse, Accept),
             (attached, first, first_again, "both", InUse, Accept),
             (attached, first, second_again, "both", InUse, Refuse),
             (awaited, first, second_again, "both", InUse, Accept),
-            // Pages of version 0.2.0 name no tab.
-            (attached, None, second_again, "both", InUse, Refuse),
-            (attached, first, None, "both", InUse, Accept),
             (attached, first, second, "none", InUse, WithNewRule),
             (awaited, first, first_again, "client", InUse, WithNewRule),
             (attached, first, second_again, "none", InUse, Refuse),

@@ -43,7 +43,6 @@ pub(crate) struct Needs {
 #[derive(Debug, Default)]
 pub(super) struct Reports(BTreeMap<NodeId, (Needs, Instant)>);
 
-/// Brokers of earlier versions send none.
 impl From<Option<LoginTarget>> for Target {
     fn from(wire: Option<LoginTarget>) -> Self {
         let wire = wire.unwrap_or_default();

@@ -107,10 +107,6 @@ pub struct Options {
     #[arg(long, value_name = "FILE", default_value = "/etc/x2go/x2gobroker.conf")]
     gateway_config: PathBuf,
 
-    /// Has no effect. An option of the first version.
-    #[arg(long, hide = true)]
-    queue: Option<u16>,
-
     /// Process one PAM request from standard input. Used internally.
     #[arg(long, hide = true)]
     conversation: bool,

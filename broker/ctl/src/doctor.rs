@@ -11,12 +11,12 @@ use broker::cli::options::SourceOptions;
 use broker::cli::program::block_on;
 use broker::cli::sources::{host_name, origin};
 use broker::cli::terminal::print;
+use broker::operator_service::summary;
 use broker::operator_service::text::{by_hosts, each_host, without_consequences};
-use broker::operator_service::{ServerState, summary};
 use clap::Args;
 use gossip::SeedCheck;
 use pki::{LEAF_CERTIFICATE, ROOTS, Role, member_directory};
-use proto::operator::{CompareFilesRequest, Replica, Server};
+use proto::operator::{CompareFilesRequest, Replica};
 use proto::{Code, Findings, Problem, Subject};
 use provision::Host;
 use provision::systemd::{self, AGENT_UNIT, UnitState};
@@ -236,22 +236,8 @@ fn run_program(mut command: Command, limit: Duration) -> Result<Output> {
 /// Runs the checks of the agent of this X2Go server, which this crate does not contain.
 fn check_agent() -> Result<Findings> {
     let checked = run_agent(&["--check", "--json"])?;
-    if checked.status.code() == Some(USAGE_ERROR) {
-        return check_older_agent();
-    }
     serde_json::from_slice(&checked.stdout)
         .with_context(|| format!("{AGENT} --check has failed: {}", one_line(&checked.stderr)))
-}
-
-/// Agents up to 0.2.0 only print sentences. The packages allow such an agent beside a newer `x2gobrokerctl`.
-fn check_older_agent() -> Result<Findings> {
-    let checked = run_agent(&["--check"])?;
-    ensure!(checked.status.success(), one_line(&checked.stderr));
-    let note = one_line(&checked.stdout);
-    Ok(Findings {
-        problems: Vec::new(),
-        notes: Vec::from_iter((!note.is_empty()).then(|| format!("the agent says: {note}"))),
-    })
 }
 
 fn one_line(output: &[u8]) -> String {
@@ -270,9 +256,6 @@ async fn farm_problems(options: &MemberOptions) -> Result<(Findings, Vec<Replica
         status = replicas.farm_status(&Selection::default()).await?;
     }
     let mut problems = silent_replicas(&status);
-    if !status.knows_problems {
-        problems.extend(status.servers.iter().filter_map(server_problem));
-    }
     let (of_servers, found): (Vec<_>, Vec<_>) =
         status.problems.into_iter().partition(Problem::is_note);
     problems.extend(found);
@@ -286,42 +269,17 @@ async fn farm_problems(options: &MemberOptions) -> Result<(Findings, Vec<Replica
     let comparing = replicas
         .ask(async |mut replica: Client| replica.compare_files(CompareFilesRequest {}).await);
     let time_left = DEADLINE.saturating_sub(begun.elapsed() + PAUSE);
-    // Older and silent brokers leave it to the warnings that the status gets later.
+    // Silent brokers leave it to the warnings that the status gets later.
     if let Ok(Ok(compared)) = timeout(COMPARISON_TIMEOUT.min(time_left), comparing).await {
         let current = compared.problems.into_iter().map(Problem::from);
         // The status can have ones that the last push has solved.
-        if compared.knows_problems {
-            problems.retain(|old| !matches!(old.code, Code::PushMissed | Code::FailoverMissing));
-        }
+        problems.retain(|old| !matches!(old.code, Code::PushMissed | Code::FailoverMissing));
         problems.extend(current);
         let printable = compared.notes.iter().map(|note| runtime::printable(note));
         notes.extend(printable.map(|note| format!("note: {note}")));
     }
     let replicas = status.replicas.into_iter().map(|status| status.replica);
     Ok((Findings { problems, notes }, replicas.collect()))
-}
-
-/// Returns the problem of a server, as far as replicas of the first version tell it.
-fn server_problem(server: &Server) -> Option<Problem> {
-    let Server {
-        node,
-        state,
-        reason,
-        ..
-    } = server;
-    if matches!(
-        ServerState::of(server),
-        ServerState::Ready | ServerState::Draining | ServerState::Full
-    ) {
-        return None;
-    }
-    let text = match reason.as_str() {
-        "" => format!("this server is {state}"),
-        reason => format!("this server is {state}: {reason}"),
-    };
-    let remedy = format!("run x2gobrokerctl doctor on {node}");
-    let problem = Problem::new(Code::ServerNotReady, text).with_remedy(remedy);
-    Some(problem.on_host(node))
 }
 
 fn silent_replicas(status: &FarmStatus) -> Vec<Problem> {
@@ -345,8 +303,6 @@ const SHARED_ACCOUNT: &str = "note: the broker and the agent of this host share 
 
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(4);
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
-/// The exit code of our programs for an unknown option.
-const USAGE_ERROR: i32 = 2;
 
 /// Longer than a replica needs to start, and shorter than [`DEADLINE`].
 const RESTART: Duration = Duration::from_secs(12);
@@ -363,10 +319,9 @@ mod tests {
     use std::io;
     use std::time::Duration;
 
-    use proto::operator::Server;
     use proto::{Code, Problem};
 
-    use super::{run_program, server_problem, without_duplicates};
+    use super::{run_program, without_duplicates};
 
     #[test]
     fn program_that_misses_its_deadline_is_killed() {
@@ -400,28 +355,5 @@ mod tests {
             mistake("second"),
         ];
         assert_eq!(without_duplicates(&reported), expected);
-    }
-
-    #[test]
-    fn servers_that_older_replicas_report_as_down_are_problems() {
-        for (state, reason, expected) in [
-            ("ready", "", None),
-            ("draining", "new disks", None),
-            ("full", "", None),
-            ("down", "", Some("this server is down")),
-            (
-                "not ready",
-                "no session database",
-                Some("this server is not ready: no session database"),
-            ),
-        ] {
-            let server = Server {
-                state: state.to_owned(),
-                reason: reason.to_owned(),
-                ..Server::default()
-            };
-            let text = server_problem(&server).map(|problem| problem.text);
-            assert_eq!(text.as_deref(), expected);
-        }
     }
 }

@@ -9,7 +9,6 @@ use proto::v1::SuspendRequest;
 use proto::{BrokerUser, SessionId, SessionKind, Username};
 use serde_json::json;
 use tokio::time::timeout;
-use tonic::Code;
 
 use crate::agent::{Agent, explain};
 use crate::farm::{Replicas, Selection};
@@ -48,9 +47,6 @@ pub(crate) async fn run(
             Ok(Ok(answer)) => {
                 has_account |= answer.get_ref().has_account;
                 done.push(node);
-            }
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                failures.push(format!("{node} is too old for this; update it"));
             }
             Ok(Err(status)) => failures.push(format!("{node}: {}", explain(status))),
             Err(_elapsed) => failures.push(format!("{node} did not answer")),

@@ -89,9 +89,6 @@ pub(crate) struct FarmStatus {
     pub(crate) profiles: Vec<ProfileCapacity>,
     /// What is wrong with the selected servers and the replicas.
     pub(crate) problems: Vec<Problem>,
-    /// Whether the replica that answered reports problems. The first version does not.
-    #[serde(skip)]
-    pub(crate) knows_problems: bool,
     /// The number of brokers that have answered, and have no spare CA.
     #[serde(skip)]
     pub(crate) n_without_spare: usize,
@@ -191,7 +188,6 @@ impl Replicas {
             replicas: Vec::new(),
             profiles: first.profiles,
             problems: first.problems.into_iter().map(Problem::from).collect(),
-            knows_problems: first.knows_problems,
             n_without_spare: 0,
         };
         for (replica, answer) in join_all(asked).await {
@@ -361,8 +357,7 @@ async fn status_of(mut replica: Client) -> Option<StatusResponse> {
     Some(answer.ok()?.ok()?.into_inner())
 }
 
-/// Whether another replica may answer, although this one did not. Older replicas lack this service, and
-/// answer `Unimplemented`.
+/// Whether another replica may answer, although this one did not. One of the previous release lacks the newest calls.
 fn another_may_answer(status: &Status) -> bool {
     matches!(
         status.code(),

@@ -25,7 +25,6 @@ mod usage;
 mod when;
 
 use std::env;
-use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
@@ -214,13 +213,6 @@ pub fn ctl() -> ExitCode {
     let ctl = Ctl::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let _log = Log::start("error");
     end_tool(PROGRAM, run(&ctl).map(|()| ExitCode::SUCCESS))
-}
-
-/// Returns the state of one X2Go server. `identity` is the directory of the certificate.
-pub async fn state_of(identity: &Path, node: &str) -> Result<String> {
-    let members = MemberOptions::of_node(identity, node);
-    let mut agent = members.one_agent(&members.load_identity()?, node)?;
-    server::describe(&agent.status().await?)
 }
 
 fn run(ctl: &Ctl) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Options of all commands: the members of the farm to ask, and the certificate for it.
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -49,15 +49,6 @@ pub(crate) struct MemberOptions {
 }
 
 impl MemberOptions {
-    /// Selects one server.
-    pub(crate) fn of_node(identity: &Path, node: &str) -> Self {
-        Self {
-            identity: identity.to_owned(),
-            node: Some(node.to_owned()),
-            ..Self::default()
-        }
-    }
-
     pub(crate) fn load_identity(&self) -> Result<IdentityWatch> {
         let dir = &self.identity;
         ensure!(

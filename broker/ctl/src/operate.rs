@@ -15,10 +15,6 @@ pub(crate) struct Target {
     /// Session ID, as shown by `sessions` and by x2golistsessions.
     #[arg(value_name = "SESSION")]
     pub(crate) session: String,
-
-    /// Has no effect. An option of the first version.
-    #[arg(long, hide = true)]
-    by_client: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

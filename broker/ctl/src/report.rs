@@ -327,7 +327,6 @@ mod tests {
                     .with_remedy("")
                     .on_host("s1"),
             ],
-            knows_problems: true,
         };
         expect![[r#"
             SERVER  STATE                                                             SESSIONS  LOAD  CERT  SINCE       VERSION         LABELS

@@ -7,7 +7,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker::config::files_below;
-use logins::sign_on::{SETTINGS_FILE, SignOnSettings};
 use nix::unistd::{Gid, Group, geteuid};
 use proto::PamPolicy;
 use provision::{Content, Host};
@@ -42,14 +41,13 @@ pub(crate) struct Bundle {
     pub(crate) roots: String,
     /// The output of `x2gobroker-ca token`, by role.
     pub(crate) tokens: BTreeMap<String, String>,
-    /// What the broker asks of users. None up to version 0.3.0.
-    pub(crate) pam: Option<PamPolicy>,
+    /// What the broker asks of users.
+    pub(crate) pam: PamPolicy,
     /// The text of a [`pki::CaCopy`].
     pub(crate) ca: Option<String>,
-    /// None up to version 0.4.0.
-    pub(crate) revisions: Option<BTreeMap<PathBuf, Revisions>>,
-    /// The name of the host, as in the revisions. None up to version 0.4.0.
-    pub(crate) host: Option<String>,
+    pub(crate) revisions: BTreeMap<PathBuf, Revisions>,
+    /// The name of the host, as in the revisions.
+    pub(crate) host: String,
     #[serde(default)]
     pub(crate) host_keys: Vec<HostKey>,
     /// The destinations for ssh of the other brokers, by their names.
@@ -116,11 +114,6 @@ impl Bundle {
             || theirs.any(|root| root.contains("BEGIN") && own.contains(root.trim()))
     }
 
-    /// For messages.
-    pub(crate) fn source_name(&self) -> &str {
-        self.host.as_deref().unwrap_or("the other broker")
-    }
-
     /// Returns whether the source has this file, or has removed it.
     pub(crate) fn covers(&self, path: &Path) -> bool {
         let paths = self.files.iter().map(|file| &file.path);
@@ -134,12 +127,7 @@ impl Bundle {
     }
 
     /// Returns one line, without a line break.
-    pub(crate) fn into_line(mut self) -> Result<String> {
-        let sign_on = self.content_of(SETTINGS_FILE.as_ref())?;
-        let sign_on = SignOnSettings::parse(&String::from_utf8_lossy(&sign_on));
-        if sign_on.is_ok_and(|settings| settings.is_some_and(|it| !it.claim_lookup.is_literal())) {
-            self.version = WITH_CLAIM_LOOKUP;
-        }
+    pub(crate) fn into_line(self) -> Result<String> {
         let line = serde_json::to_string(&self).context("a file name is not UTF-8")?;
         ensure!(
             line.len() <= MAX_BYTES,
@@ -157,10 +145,12 @@ impl Bundle {
     pub(crate) fn parse(line: &str) -> Result<Self> {
         // The error of the parser could quote a secret.
         let Ok(bundle) = serde_json::from_str::<Self>(line) else {
-            bail!("the input is incomplete, or from a later version of x2gobroker-setup");
+            bail!(
+                "the input is incomplete, or from a version of x2gobroker-setup that does not fit this one; update the older one"
+            );
         };
         ensure!(
-            (VERSION..=WITH_CLAIM_LOOKUP).contains(&bundle.version),
+            bundle.version <= VERSION,
             "the other broker has a later version; update this one"
         );
         let paths = bundle.files.iter().map(|file| &file.path);
@@ -228,8 +218,6 @@ pub(crate) fn ensure_only_root_writes(path: &Path) -> Result<()> {
 
 /// A line for the sender of a push, which does not show it.
 pub(crate) const SAME_FILES: &str = "x2gobroker-same-files";
-const VERSION: u32 = 1;
-/// Version 0.5.0 refuses such a bundle. Otherwise, it would install settings for sign-on that it can't read.
-const WITH_CLAIM_LOOKUP: u32 = 2;
+const VERSION: u32 = 2;
 const START: &str = "{\"x2gobroker-setup\":";
 pub(crate) const MAX_BYTES: usize = 64 << 20;

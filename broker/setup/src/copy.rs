@@ -159,7 +159,7 @@ impl Differences {
                     self.missed.push(format!(
                         "{} was removed on {}, but is a link here, or has settings of this host; remove it yourself",
                         path.display(),
-                        bundle.source_name()
+                        bundle.host.as_str()
                     ));
                     continue;
                 }
@@ -197,10 +197,7 @@ impl Differences {
             let old = old.as_ref().map(|file| file.content.as_slice());
             history.note(node.as_str(), own, path, old);
             history.note_form(node.as_str(), path, form.as_ref(), new_form.as_ref());
-            let theirs = bundle
-                .revisions
-                .as_ref()
-                .map(|all| all.get(path).map_or(&[][..], Vec::as_slice));
+            let theirs = bundle.revisions.get(path).map_or(&[][..], Vec::as_slice);
             let new = self.new_content(path).or(old);
             let digests = own.digests(path, new.filter(|_| !self.removes(path)));
             let is_changed = own.differs(path, old, &digests) || form != new_form;
@@ -211,17 +208,17 @@ impl Differences {
             match replaced.chain(removed).find(|(other, _)| *other == path) {
                 Some((_, undoes)) => {
                     *undoes = history.unknown_to_source(path, theirs).cloned();
-                    self.brings_news |= theirs.is_none_or(|it| history.lacks_last_of(path, it));
+                    self.brings_news |= history.lacks_last_of(path, theirs);
                 }
                 // A change was made and taken back here. A third broker may still have it.
-                None if history.descends_from(path, theirs.unwrap_or_default()) => continue,
+                None if history.descends_from(path, theirs) => continue,
                 None => {}
             }
             // A change of another broker may be in the settings that the source does not pass on.
-            let unchanged = theirs
-                .filter(|_| either.keeps_more_in(path, own))
-                .and_then(|theirs| history.if_behind_others(path, theirs, bundle.host.as_deref()));
-            history.adopt(path, digests, unchanged.as_deref().or(theirs));
+            let unchanged = history
+                .if_behind_others(path, theirs, &bundle.host)
+                .filter(|_| either.keeps_more_in(path, own));
+            history.adopt(path, digests, unchanged.as_deref().unwrap_or(theirs));
         }
         Ok(())
     }

@@ -91,21 +91,21 @@ pub(crate) async fn collect(host: &Host, run: &RunOptions) -> Result<Bundle> {
     let others = [origin.named_files(), vec![PAM_FILE.into()]].concat();
     let mut bundle = Bundle::collect(host, &origin.config_file, Path::new(BROKER_FOLDER), others)?;
     bundle.roots = host.text(member_directory(Role::Broker).join(ROOTS))?;
-    bundle.pam = Some(match origin.authservice_socket() {
+    bundle.pam = match origin.authservice_socket() {
         Some(socket) => Pam::new(&host.path(socket)).policy().await.unwrap_or_else(|| {
             warn("x2gobroker-authservice does not answer on the exporting broker, so its options are not compared");
             factors::default_policy(host)
         }),
         None => proto::PamPolicy::default(),
-    });
+    };
     let history = current_history(host, &bundle, &own_settings(host, &origin, &config))?;
     let known = history.revisions();
     bundle.removed = Vec::from_iter(known.keys().filter(|path| is_gone(host, path)).cloned());
-    bundle.revisions = Some(known);
+    bundle.revisions = known;
     bundle.floating_addresses = Some(keepalived::read(host.root(), &config.own_parts))
         .filter(|state| state.is_running)
         .map(|state| state.addresses);
-    bundle.host = Some(host.name()?.to_string());
+    bundle.host = host.name()?.to_string();
     let mut plan = Plan::default();
     plan.apply(history.store()?, "");
     // A broker with a failing disk must still give its files away.

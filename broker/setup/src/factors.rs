@@ -48,8 +48,7 @@ impl FactorFacts {
 
     /// Returns whether this broker asks for less than the other one after the copy.
     pub(crate) fn lacks_any_of(&self, bundle: &Bundle) -> bool {
-        let theirs = bundle.pam.as_ref();
-        theirs.is_some_and(|theirs| !weaker_factors(&self.after_copy, &theirs.factors).is_empty())
+        !weaker_factors(&self.after_copy, &bundle.pam.factors).is_empty()
     }
 
     /// Fails if the copy would open a way into the farm that needs fewer factors. Returns warnings.
@@ -59,9 +58,7 @@ impl FactorFacts {
         broker: &BrokerFacts,
         allows_fewer: bool,
     ) -> Result<Vec<String>> {
-        let Some(theirs) = &bundle.pam else {
-            return Ok(vec![UNKNOWN_FACTORS.to_owned()]);
-        };
+        let theirs = &bundle.pam;
         let mut warnings: Vec<_> = self.missing_secrets.iter().cloned().collect();
         let missing = weaker_factors(&self.after_copy, &theirs.factors);
         if missing.is_empty() {
@@ -111,7 +108,7 @@ pub(crate) fn default_policy(host: &Host) -> PamPolicy {
 
 /// Puts the other broker's separator into the file for it, since that broker may have it from an option.
 pub(crate) fn add_separator(host: &Host, bundle: &mut Bundle) {
-    let Some(policy) = &bundle.pam else { return };
+    let policy = &bundle.pam;
     let path = Path::new(CODE_SEPARATOR_FILE);
     let is_obsolete = host.exists(path) && !bundle.covers(path);
     if !policy.code_separator.is_empty() || is_obsolete {
@@ -125,10 +122,7 @@ pub(crate) fn add_separator(host: &Host, bundle: &mut Bundle) {
 /// Returns a warning if the authservice at this socket does not use the copied separator.
 pub(crate) async fn other_separator(bundle: &Bundle, socket: &Path) -> Option<&'static str> {
     let own = Pam::new(socket).policy().await?;
-    (own.code_separator != bundle.pam.as_ref()?.code_separator).then_some(
+    (own.code_separator != bundle.pam.code_separator).then_some(
         "this broker keeps another code separator; remove --code-separator with: systemctl edit x2gobroker-authservice",
     )
 }
-
-const UNKNOWN_FACTORS: &str = "the other broker does not tell which second factors it asks for; compare the auth lines in \
-    /etc/pam.d yourself, or update that broker and run this command again";

@@ -174,7 +174,7 @@ async fn print_advice(
     match &bundle.floating_addresses {
         Some(addresses) if !runs_keepalived => print(&format!(
             "{} runs keepalived ({}), and this host does not, so it can't take over. {SET_UP_KEEPALIVED}\n",
-            bundle.source_name(),
+            bundle.host.as_str(),
             printable(&addresses.join(", "))
         ))?,
         None if !broker.is_in_farm() => print(
@@ -356,7 +356,7 @@ fn plan(facts: &CopyFacts, bundle: &Bundle, options: &Setup) -> Result<Plan> {
     let needs_restart = broker.config.changes_for_a_restart(config).next().is_some()
         || broker.journal.is_unfinished(RESTART);
     let ends = Ends {
-        source: bundle.source_name(),
+        source: bundle.host.as_str(),
         target: broker.node.as_str(),
     };
     plan.say(files.describe(&facts.profile_files, ends));

@@ -120,17 +120,11 @@ impl History {
         file.form = after_copy.or(now).cloned();
     }
 
-    /// Returns the last revision here, unless the source has it. Version 0.4.0 sends none, and is taken to have only its own.
-    pub(crate) fn unknown_to_source(
-        &self,
-        path: &Path,
-        theirs: Option<&[Revision]>,
-    ) -> Option<&Revision> {
+    /// Returns the last revision here, unless the source has it.
+    pub(crate) fn unknown_to_source(&self, path: &Path, theirs: &[Revision]) -> Option<&Revision> {
         let file = self.files.get(path)?;
         let last = file.revisions.last()?;
-        theirs
-            .map_or(last.host.is_some(), |theirs| !theirs.contains(last))
-            .then_some(last)
+        (!theirs.contains(last)).then_some(last)
     }
 
     /// Returns whether the source has a revision that this host has never had.
@@ -148,29 +142,20 @@ impl History {
         &self,
         path: &Path,
         theirs: &[Revision],
-        source: Option<&str>,
+        source: &str,
     ) -> Option<Revisions> {
         let own = &self.files.get(path)?.revisions;
         let mut missed = theirs.iter().filter(|revision| !own.contains(revision));
         missed
-            .any(|revision| revision.host.as_deref() != source)
+            .any(|revision| revision.host.as_deref() != Some(source))
             .then(|| own.clone())
     }
 
     /// Notes that a file is now the source's.
-    pub(crate) fn adopt(&mut self, path: &Path, digests: Vec<Digest>, theirs: Option<&[Revision]>) {
+    pub(crate) fn adopt(&mut self, path: &Path, digests: Vec<Digest>, theirs: &[Revision]) {
         let file = self.files.entry(path.to_owned()).or_default();
-        let is_noted = file.digests == digests
-            && file
-                .revisions
-                .last()
-                .is_some_and(|last| last.host.is_none());
         file.digests = digests;
-        match theirs {
-            Some(theirs) => file.revisions = theirs.to_vec(),
-            None if is_noted => {}
-            None => file.add_revision(None),
-        }
+        file.revisions = theirs.to_vec();
     }
 
     pub(crate) fn store(&self) -> Result<[Change; 2]> {
@@ -317,8 +302,8 @@ mod tests {
             let edited = released(source, "\n[new]\nkey = value\n");
             for (path, revisions) in edited.revisions() {
                 let unchanged = &target.revisions()[&path];
-                assert!(target.unknown_to_source(&path, Some(&revisions)).is_none());
-                assert!(edited.unknown_to_source(&path, Some(unchanged)).is_some());
+                assert!(target.unknown_to_source(&path, &revisions).is_none());
+                assert!(edited.unknown_to_source(&path, unchanged).is_some());
             }
         }
     }

@@ -92,7 +92,7 @@ impl<'a> SignedLine<'a> {
 pub(crate) fn check_sender(
     host: &Host,
     line: SignedLine<'_>,
-    claimed: Option<&str>,
+    claimed: &str,
     is_push: bool,
 ) -> Result<()> {
     match Signer::load(host).map(|own| own.verify(line)) {
@@ -101,7 +101,7 @@ pub(crate) fn check_sender(
         _ => {}
     }
     let directory = host.path(member_directory(Role::Auth));
-    let is_claimed = |node: &NodeName| Some(node.as_str()) == claimed;
+    let is_claimed = |node: &NodeName| node.as_str() == claimed;
     if let Some(node) = removed_hosts(&directory)?.into_iter().find(is_claimed) {
         return Err(RemovedBroker(node.to_string()).into());
     }
@@ -112,7 +112,7 @@ pub(crate) fn check_sender(
     ensure!(
         !is_push || others.any(|node| is_claimed(&node)),
         "the CA does not list {}, which has not proven that it is a broker; update it, or run x2gobrokerctl doctor there",
-        printable(claimed.unwrap_or("the sender"))
+        printable(claimed)
     );
     Ok(())
 }

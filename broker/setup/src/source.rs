@@ -27,8 +27,7 @@ pub(crate) fn fetch(
     let line = Bundle::find(&output)?;
     let bundle = Bundle::parse(line.text)?;
     let host = options.run.host();
-    check_sender(&host, line, bundle.host.as_deref(), options.pushed)
-        .context("nothing was changed")?;
+    check_sender(&host, line, &bundle.host, options.pushed).context("nothing was changed")?;
     Ok((bundle, usage))
 }
 

@@ -197,10 +197,7 @@ fn is_cut_off(
                 && !view.nodes().any(|server| host_answers(server))
                 && !has_hosts_outside()
         }
-        Some(
-            PeerStatus::WithoutServers | PeerStatus::ServingWithoutServers | PeerStatus::Older,
-        )
-        | None => false,
+        Some(PeerStatus::WithoutServers | PeerStatus::ServingWithoutServers) | None => false,
     }
 }
 
@@ -281,7 +278,6 @@ mod tests {
             (Some(PeerStatus::Silent), false, true),
             (Some(PeerStatus::Silent), true, false),
             (Some(PeerStatus::WithoutServers), false, false),
-            (Some(PeerStatus::Older), false, false),
             (None, false, false),
         ] {
             let decide = |view| is_cut_off(&view, others, || has_hosts_outside);

@@ -43,14 +43,11 @@ pub enum PamError {
     /// A message is malformed: the versions do not fit.
     #[error("the authservice and this broker use different message formats")]
     Message(#[from] MessageError),
-    /// The authservice has no certificate, or is an older version that issues no proofs.
+    /// The authservice has no certificate.
     #[error("the authservice issues no proofs of logins; see its log")]
     NoProof,
-    /// The authservice is an older version that does not know requests for xpra sessions.
-    #[error("the authservice can't open xpra sessions; restart it after the update")]
-    NoXpra,
-    #[error("the authservice does not know single sign-on; restart it after the update")]
-    NoSignOn,
+    #[error("the authservice has not answered this request; see its log")]
+    Unanswered,
 }
 
 impl Pam {
@@ -155,7 +152,7 @@ impl Pam {
         let (answer, session) = opened
             .await
             .unwrap_or(Err(PamError::TimedOut(XPRA_DEADLINE)))?;
-        Ok((answer.xpra.ok_or(PamError::NoXpra)?, session))
+        Ok((answer.xpra.ok_or(PamError::Unanswered)?, session))
     }
 
     /// Asks for a proof that needs no password. `peer` is the socket of a local user, whom the
@@ -207,7 +204,7 @@ impl Pam {
             .sign_on
             .is_some()
             .then_some(answer)
-            .ok_or(PamError::NoSignOn)
+            .ok_or(PamError::Unanswered)
     }
 
     /// Asks whom the provider has signed on, and for a proof of this login.
@@ -253,7 +250,7 @@ impl Pam {
         Some((checks_logins, *answer.policy.unwrap_or_default()))
     }
 
-    /// Returns what users are asked for; None if the authservice does not answer, or has version 0.3.0 or older.
+    /// Returns what users are asked for; None if the authservice does not answer.
     pub async fn policy(&self) -> Option<PamPolicy> {
         Some(*self.ask_for_nothing().await.ok()?.policy?)
     }

@@ -103,7 +103,7 @@ impl Passwords {
         let answer = unless_refused(user, answer)?;
         match (answer.verdict, answer.xpra) {
             (PamVerdict::Granted, Some(sessions)) => Ok(sessions),
-            (PamVerdict::Granted, None) => Err(unavailable(user, &PamError::NoXpra)),
+            (PamVerdict::Granted, None) => Err(unavailable(user, &PamError::Unanswered)),
             (other, _) => Err(unexpected(user, other)),
         }
     }

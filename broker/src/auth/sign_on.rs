@@ -112,7 +112,7 @@ impl Authenticator {
         let Some(found) = answer.sign_on else {
             return Err(SignOnAnswer::refusal(
                 SignOnResult::Invalid,
-                "the callback is too long, or the authservice is too old",
+                "the callback is too long",
             ));
         };
         if answer.verdict != PamVerdict::Granted {

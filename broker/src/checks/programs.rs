@@ -180,7 +180,7 @@ impl ProgramCheck {
             }
         }
         for (node, answer) in self.runtime.block_on(calls.join_all()) {
-            // Agents of earlier versions can't answer. If another is too busy, its last answer still counts.
+            // If an agent is too busy, its last answer still counts.
             if let Ok(answer) = answer {
                 state.answers.insert(node, answer);
             }

@@ -15,12 +15,11 @@ use tracing::{error, info, warn};
 use super::options::{DaemonOptions, Mode, RequestOptions, SourceOptions};
 use super::program::{block_on, end_service, parse};
 use super::sources::origin;
-use super::terminal::{note, print};
-use super::{check, detach, privileges, ssh};
+use super::terminal::note;
+use super::{detach, privileges, ssh};
 use crate::app;
 use crate::config::Config;
 use crate::config::load::Origin;
-use crate::ini::Problem;
 use crate::net::socket::Socket;
 use crate::process::{PidFile, Process};
 use crate::telemetry::log::Log;
@@ -43,24 +42,12 @@ pub(super) struct Daemon {
 
     #[command(flatten)]
     request: RequestOptions,
-
-    /// Check the files of the configuration. An option of the first version, now `x2gobroker
-    /// check-config`.
-    #[arg(long, hide = true)]
-    check: bool,
 }
 
 pub fn daemon() -> ExitCode {
     let Daemon {
-        sources,
-        options,
-        check,
-        ..
+        sources, options, ..
     } = parse();
-    if check {
-        let _log = Log::start("error");
-        return end_service(check_files(&sources, &options));
-    }
     // As in x2gobroker 0.0.4.3, --mode SSH without a task has no effect.
     if options.mode == Some(Mode::Ssh) && has_task() {
         return ssh::ssh();
@@ -73,17 +60,6 @@ fn has_task() -> bool {
     std::env::args_os().any(|word| {
         let word = word.to_string_lossy();
         word == "--task" || word.starts_with("--task=")
-    })
-}
-
-fn check_files(sources: &SourceOptions, options: &DaemonOptions) -> Result<ExitCode> {
-    let origin = origin(sources, options.bind.as_deref(), options.debug)?;
-    let problems = check::files(&origin, Path::new(check::DEFAULT_FILES))?.problems;
-    print(&check::text(&problems))?;
-    Ok(if problems.iter().any(Problem::is_error) {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
     })
 }
 

@@ -3,14 +3,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use logins::pam_stack::CODE_SEPARATOR_FILE;
 use logins::sign_on::SETTINGS_FILE;
 use proto::operator::SourceFile;
 use runtime::distribution::Distribution;
 use runtime::files::{self, FileError, cannot};
-use runtime::{milliseconds, sha256};
+use runtime::sha256;
 
 use super::keys::PROSE;
 use super::load::{Origin, read_if_exists, session_profiles};
@@ -306,13 +305,8 @@ fn is_ignored(entry: &fs::DirEntry) -> bool {
 }
 
 pub(crate) fn source_file(path: &Path) -> SourceFile {
-    let modified = path
-        .metadata()
-        .and_then(|file| file.modified())
-        .unwrap_or(UNIX_EPOCH);
     SourceFile {
         path: path.display().to_string(),
-        modified: modified.duration_since(UNIX_EPOCH).map_or(0, milliseconds),
     }
 }
 

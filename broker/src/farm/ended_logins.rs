@@ -10,10 +10,8 @@ use proto::{Generation, NodeId};
 use runtime::{Clock, DAY, milliseconds};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 use tracing::debug;
 
-use super::agents::AskError;
 use super::view::NodeView;
 use super::view::feed::FeedHandle;
 
@@ -91,15 +89,10 @@ async fn tell<'a>(server: &'a NodeView, known: Ends, ends: &Ends) -> Option<&'a 
             .map(|(name, until)| (name.clone(), *until)),
     );
     for batch in news.chunks(MAX_BATCH) {
-        match server.link.as_ref()?.end_logins(batch).await {
-            Ok(()) => {}
-            // It has an earlier version.
-            Err(AskError::Failed { status, .. }) if status.code() == Code::Unimplemented => break,
-            Err(error) => {
-                let error = runtime::chain_text(&error);
-                debug!(node = %server.node, error, "an agent was not told which logins have ended");
-                return None;
-            }
+        if let Err(error) = server.link.as_ref()?.end_logins(batch).await {
+            let error = runtime::chain_text(&error);
+            debug!(node = %server.node, error, "an agent was not told which logins have ended");
+            return None;
         }
     }
     Some(server)

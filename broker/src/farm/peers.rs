@@ -181,7 +181,7 @@ impl Peers {
                         .counted(Instant::now())
                         .all(|server| server.reachability.is_streaming())
             };
-            !is_fresh && peer.status != Some(PeerStatus::Older) && !streams_tell()
+            !is_fresh && !streams_tell()
         };
         self.known().iter().filter(is_behind).cloned().collect()
     }

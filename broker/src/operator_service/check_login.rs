@@ -72,7 +72,7 @@ impl Overview {
         let mut named = profiles
             .iter()
             .filter(|profile| proto::is_same_in_any_case(&profile.name, &request.profile));
-        // Older brokers know profiles only by their IDs.
+        // A name stands for the ID of its profile.
         if let (None, Some(only), None) =
             (profiles.get(&request.profile), named.next(), named.next())
             && !request.profile.is_empty()
@@ -143,7 +143,7 @@ impl Overview {
         let kind = LoginClient::parse(&request.client_kind);
         let mut request = request.clone();
         if kind == Some(LoginClient::Ssh) {
-            // All other steps are the same, and older brokers know no such kind.
+            // All other steps are the same.
             LoginClient::X2GoClient
                 .name()
                 .clone_into(&mut request.client_kind);
@@ -200,7 +200,6 @@ impl Overview {
         for (broker, mut answer) in answers {
             if let Ok(Ok(theirs)) = &mut answer {
                 ssh.apply(theirs.get_mut());
-                add_exclusions(theirs.get_mut(), &check);
             }
             let unknown = |why: &str| vec![Step::User.unknown(runtime::printable(why)).into()];
             let disputed_profiles = match &answer {
@@ -254,21 +253,6 @@ pub(super) fn refusal_of(profile: &ProfileCheck) -> Option<&v1::StepResult> {
         .iter()
         .chain(&profile.client)
         .find(|step| has_failed(step))
-}
-
-/// Brokers up to version 0.4.0 ignore the kind of client, which must not look like a disagreement.
-fn add_exclusions(theirs: &mut CheckLoginResponse, own: &CheckLoginResponse) {
-    for profile in theirs
-        .profiles
-        .iter_mut()
-        .filter(|_| theirs.client_kind.is_empty())
-    {
-        let same = own
-            .profiles
-            .iter()
-            .find(|own| own.profile == profile.profile);
-        profile.client = same.and_then(|own| own.client.clone());
-    }
 }
 
 pub(super) fn has_failed(step: &v1::StepResult) -> bool {

@@ -122,10 +122,8 @@ fn differing_files<'a>(
 /// Returns a warning for each broker that has missed a push of the session profiles, and notes for other differences.
 pub(super) fn compare_files(brokers: &BTreeMap<NodeId, HealthResponse>) -> Findings {
     let mut found = Findings::default();
-    // A version up to 0.4.0 names no files.
-    let comparable = brokers
-        .iter()
-        .filter(|(_, own)| !own.sources.is_empty() && !own.settings.is_empty());
+    // A broker that can't read its files has no settings to compare.
+    let comparable = brokers.iter().filter(|(_, own)| !own.settings.is_empty());
     for (node, own) in comparable.clone() {
         let mut others_by_file = BTreeMap::<_, BTreeSet<_>>::new();
         for (other, theirs) in comparable.clone() {
@@ -244,9 +242,7 @@ mod tests {
                 };
                 health.revisions.insert(path.clone(), revisions);
             }
-            // The times would name the second broker as the newer one.
-            let modified = word[1].into();
-            health.sources.insert(name, SourceFile { path, modified });
+            health.sources.insert(name, SourceFile { path });
         }
         health
     }

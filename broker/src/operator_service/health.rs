@@ -13,7 +13,7 @@ use proto::{Findings, NodeId, PamPolicy};
 use runtime::sha256;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::comparison::{self, CODE_SEPARATOR, PROFILES};
 use super::events::ANSWER_TIMEOUT;
@@ -43,14 +43,7 @@ impl Overview {
             };
             (member.node.clone(), answer)
         });
-        let mut answers = join_all(asked).await;
-        answers.retain(|(_, answer)| {
-            let is_older = answer
-                .as_ref()
-                .is_err_and(|status| status.code() == Code::Unimplemented);
-            !is_older
-        });
-        answers
+        join_all(asked).await
     }
 
     /// Returns what this replica and the others that answer say about themselves.
@@ -113,8 +106,8 @@ impl OwnHealth {
         let profile_files = self.profiles.0.iter();
         let newest = profile_files
             .clone()
-            .map(|path| source_file(path))
-            .max_by_key(|file| file.modified);
+            .max_by_key(|path| path.metadata().and_then(|file| file.modified()).ok())
+            .map(|path| source_file(path));
         shared
             .sources
             .extend(newest.map(|file| (PROFILES.to_owned(), file)));

@@ -113,7 +113,6 @@ impl Overview {
         });
         let asked = servers.filter_map(|server| view.link(&server.node));
         let asked = asked.map(|agent| async move {
-            // Agents of earlier versions don't know the call.
             let users = agent.measure_users(tested).await.unwrap_or_default();
             (agent.node().to_string(), users)
         });

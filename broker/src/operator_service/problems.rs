@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use gossip::Members;
+use gossip::{Member, Members};
 use pki::Role;
 use proto::{Code, NodeId, Problem, Readiness};
-use runtime::Clock;
+use runtime::{Clock, OLDEST_MEMBER, is_too_old};
 use tokio::time::Instant;
 
 use super::failed_starts;
@@ -25,6 +25,8 @@ pub fn problems_in(
         unix: clock.since_epoch().as_secs(),
     };
     let mut problems = of_servers(replica, view, members, now);
+    let live = members.iter().filter(|member| member.live);
+    problems.extend(live.filter_map(|member| too_old(member)));
     let of_profiles = failed_starts::of_profiles(view).into_iter();
     problems.extend(of_profiles.map(|problem| problem.on_host(replica.as_str())));
     problems
@@ -156,6 +158,17 @@ fn refused_proofs(server: &NodeView, now: Moment) -> Option<Problem> {
     })
 }
 
+fn too_old(member: &Member) -> Option<Problem> {
+    let (role, version) = (member.role, &member.advert.software);
+    is_too_old(version).then(|| {
+        let version = runtime::printable(version);
+        let text = format!(
+            "its {role} has version {version}, but this farm needs {OLDEST_MEMBER} or later"
+        );
+        Problem::new(Code::VersionTooOld, text).on_host(member.node.as_str())
+    })
+}
+
 /// Returns a problem if several hosts use the name of a server.
 fn duplicate(members: &Members, server: &NodeId) -> Option<Problem> {
     let hosts = members.hosts(Role::Agent, server);
@@ -188,6 +201,17 @@ mod tests {
     use super::{NodeView, START, of_servers, seen};
     use crate::farm::view::testing::{member, node, state, view_of};
     use crate::operator_service::report::Moment;
+
+    #[test]
+    fn member_before_the_previous_release_is_named() {
+        let with = |version: &str| {
+            let mut member = gossip::Member::clone(&member("s1", true));
+            version.clone_into(&mut member.advert.software);
+            super::too_old(&member).map(|problem| problem.code)
+        };
+        assert_eq!(with("0.5.0+46f98cf0"), Some(Code::VersionTooOld));
+        assert_eq!(with(runtime::OLDEST_MEMBER), None);
+    }
 
     #[test]
     fn servers_are_reported_only_while_they_need_an_operator() {

@@ -281,7 +281,7 @@ fn certificate_end(member: &Member) -> u64 {
     member.certificate_end.map_or(0, |end| end.as_secs())
 }
 
-/// Agents of earlier versions tell only the load average, which also counts processes that wait for a disk.
+/// Legacy agents tell only the load average, which also counts processes that wait for a disk.
 fn cpu_percent(load: &Load) -> u32 {
     let busy = load
         .busy

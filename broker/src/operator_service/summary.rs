@@ -13,11 +13,7 @@ use crate::farm::names::first_names;
 pub fn summary(problems: &[Problem]) -> Vec<(String, &Problem)> {
     let mut similar = BTreeMap::<_, Vec<&Problem>>::new();
     for problem in problems {
-        let cause = problem
-            .cause
-            .clone()
-            .unwrap_or_else(|| cause_in_text(problem));
-        let key = (problem.severity, problem.place_on_host(), cause);
+        let key = (problem.severity, problem.place_on_host(), &problem.cause);
         similar.entry(key).or_default().push(problem);
     }
     let (mut lines, mut others) = (Vec::new(), Vec::new());
@@ -44,19 +40,6 @@ pub fn summary(problems: &[Problem]) -> Vec<(String, &Problem)> {
     lines.extend(by_hosts(others).into_iter().map(|line| (0, line)));
     lines.sort_by_key(|(n_hosts, (_, problem))| (problem.severity, Reverse(*n_hosts)));
     lines.into_iter().map(|(_, line)| line).collect()
-}
-
-/// For older hosts, which send no cause: the sentence without its names and numbers.
-fn cause_in_text(problem: &Problem) -> String {
-    let text = problem.to_string().replace(&problem.host, "");
-    text.split(' ')
-        .filter(|word| !is_number_or_address(word))
-        .collect()
-}
-
-fn is_number_or_address(word: &str) -> bool {
-    let word = word.trim_matches(|c: char| c.is_ascii_punctuation());
-    word.starts_with(|c: char| c.is_ascii_digit()) || word.contains("]:")
 }
 
 /// A name that sorts by the last number in its first label.
@@ -125,10 +108,6 @@ mod tests {
             deadline: 100 - number,
             ..problem(number, Code::CaUnreachable, "ca:7467")
         }));
-        problems[0].cause = None;
-        problems[0].text =
-            "logins fail from 2027-01-01T00:00:00Z on, because the CA at ca:7467 can't be reached"
-                .to_owned();
         let lines = summary(&problems);
         assert!(
             matches!(&lines[..], [(_, first)] if first.host == "s3"),
@@ -137,15 +116,12 @@ mod tests {
     }
 
     #[test]
-    fn lost_rack_of_older_hosts_is_one_line_above_the_rest() {
+    fn lost_rack_is_one_line_above_the_rest() {
         let lost = |number: u32, cause: &str| {
             let text = format!("no connection to agent/s{number} at 10.0.0.{number}:7464: {cause}");
             let problem =
                 Problem::new(Code::HostUnreachable, text).with_remedy(format!("check s{number}"));
-            Problem {
-                cause: None,
-                ..problem.on_host(&format!("s{number}"))
-            }
+            problem.with_cause(cause).on_host(&format!("s{number}"))
         };
         let mut problems = vec![lost(1, "slow").as_warning(), lost(2, "no route")];
         problems.extend((95..=193).chain([7]).map(|number| lost(number, "timeout")));

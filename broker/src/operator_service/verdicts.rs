@@ -100,8 +100,7 @@ impl LoginReport {
                 if profiles.iter().all(|known| known.id != profile.profile) {
                     let reason = format!(
                         "{} lacks this profile, but {} offers it; {PUSH}",
-                        own_name(check),
-                        other.broker
+                        check.broker, other.broker
                     );
                     profiles.push(ProfileVerdict::new(profile, Verdict::Varies, &reason));
                 }
@@ -160,7 +159,7 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
     if check.steps.iter().any(has_failed) {
         return with(
             Verdict::Fails,
-            &format!("the login stops on {}", own_name(check)),
+            &format!("the login stops on {}", check.broker),
         );
     }
     if let Some(session) = check
@@ -285,7 +284,7 @@ fn dispute(check: &CheckLoginResponse, profile: &ProfileCheck) -> Option<String>
         .profiles
         .iter()
         .find(|theirs| theirs.profile == profile.profile);
-    let [here, there] = [own_name(check), &other.broker];
+    let [here, there] = [&check.broker, &other.broker];
     Some(match (refusal_of(profile), theirs.map(refusal_of)) {
         (Some(refusal), _) => format!("{there} offers it, but on {here}, {}", refusal.text),
         (None, Some(Some(refusal))) => {
@@ -316,15 +315,6 @@ fn may_belong_to(session: &Session, profile: &ProfileCheck) -> bool {
             .iter()
             .any(|server| server.server == session.node),
         id => id == profile.profile,
-    }
-}
-
-/// Older brokers send no name.
-fn own_name(check: &CheckLoginResponse) -> &str {
-    if check.broker.is_empty() {
-        "this broker"
-    } else {
-        &check.broker
     }
 }
 
@@ -387,7 +377,7 @@ fn refusals_over_ssh(check: &CheckLoginResponse) -> Option<String> {
         .other_brokers
         .iter()
         .filter(|other| refuses(&other.steps).unwrap_or(here));
-    let own = here.then(|| own_name(check));
+    let own = here.then_some(check.broker.as_str());
     let names = Vec::from_iter(
         own.into_iter()
             .chain(others.map(|other| other.broker.as_str())),

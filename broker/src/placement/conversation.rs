@@ -204,7 +204,7 @@ impl<'s> Placement<'s> {
         self.reserve.extend(nearest_first.map(|near| (near, pool)));
     }
 
-    /// Legacy agents and those of earlier versions don't report their young sessions. Without a stand-in, their servers would
+    /// Legacy agents don't report their young sessions. Without a stand-in, their servers would
     /// seem emptier than the others, and attract every class.
     fn assume_usual_growth(&mut self) {
         let states = self.candidates.iter().map(|it| it.near.server.state);

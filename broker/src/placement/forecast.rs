@@ -37,7 +37,7 @@ pub enum Shortage {
 }
 
 impl Forecast {
-    /// `need` returns what a session of a profile needs. An agent of an earlier version does not tell the profiles of its
+    /// `need` returns what a session of a profile needs. A legacy agent does not tell the profiles of its
     /// logins, so they count as sessions of `likely_profile`. Returns None if the load is unknown.
     pub(super) fn new(
         state: &NodeState,

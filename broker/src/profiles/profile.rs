@@ -255,7 +255,7 @@ fn note_lan_speed(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>])
     {
         reader.parse_once(entry, "note", |reader| {
             let text = "at this speed, X2Go Client can crash a locked desktop by resuming it, unless the server has \
-                x2gobroker-agent newer than 0.4.0; speed=3 avoids that";
+                x2gobroker-agentd; speed=3 avoids that";
             let note = reader.problem(entry, text).with_code(Code::SettingRisky);
             reader.problems.push(note);
         });

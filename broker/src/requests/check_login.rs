@@ -397,7 +397,6 @@ async fn ask_agents<'a>(
         }
     }
     while let Ok(Some(Ok((question, steps)))) = timeout_at(deadline, calls.join_next()).await {
-        // Agents of earlier versions don't know the call.
         let failed =
             |error| vec![Step::Server.unknown(runtime::printable(&runtime::chain_text(&error)))];
         answers.insert(question, steps.unwrap_or_else(failed));

@@ -91,9 +91,7 @@ impl Farm for FarmService {
         check_started(&self.phase)?;
         let request = request.get_ref();
         let account = username(&request.user)?;
-        // Older gateways send only the account.
         let user = BrokerUser::parse(&request.login_name)
-            .or_else(|_empty| BrokerUser::parse(&request.user))
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let client: IpAddr = request
             .client

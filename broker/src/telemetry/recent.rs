@@ -140,13 +140,6 @@ impl<T: Item> Recent<T> {
         }
     }
 
-    pub(crate) fn empty_like(&self) -> Self {
-        Self {
-            hasher: self.hasher.clone(),
-            ..Self::new(self.max_size)
-        }
-    }
-
     pub(crate) fn remove(&mut self, index: usize) {
         self.size -= self.entries.remove(index).map_or(0, |entry| entry.size());
     }

@@ -11,7 +11,7 @@ pub use language::Language;
 pub(super) use login::{
     LoginPage, credentials_of, expired, is_encrypted, login_scripts, login_socket, unchecked,
 };
-pub(super) use modules::{join_modules, module};
+pub(super) use modules::join_modules;
 pub(super) use protection::{is_from_other_site, policy_for_inline_script, protect};
 pub(super) use render::{cookie_value, cookies, render};
 pub use socket::OtherSession;

@@ -109,7 +109,7 @@ export class ApplicationMenu {
       case "entry":
         return this.#add(message);
       case "failed": {
-        const text = shortText(message.message ? render(message.message) : message.text);
+        const text = shortText(render(message.message));
         if (!this.#rows.length) this.#hint.textContent = text;
         return notify(text);
       }

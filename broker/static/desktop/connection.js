@@ -4,7 +4,7 @@
 // "opening" by itself, whereas "ended" waits for the user.
 
 import { tr } from "../texts.js";
-import { FrameReader, frame, VNC } from "./frames.js";
+import { FrameReader, frame } from "./frames.js";
 
 // Three heartbeats of the broker.
 const SILENCE_TIMEOUT = 15_000;
@@ -15,7 +15,7 @@ const RECONNECT_TIMEOUT = 120_000;
 /** @typedef {import("../messages.js").NextAction} Next */
 /**
  * @typedef {{ is: "opening" | "pausing", text: string }
- *   | { is: "shown", place: Place, hasFrames: boolean }
+ *   | { is: "shown", place: Place }
  *   | { is: "ended", text: string, next: Next, stuck?: Place | null, others?: import("../messages.js").OtherSession[] }} State
  */
 /** @typedef {{ now(): number, after(delay: number, run: () => void): () => void }} Clock `after` returns a function that cancels. */
@@ -80,9 +80,7 @@ export class Connection {
 
   /** Drops what the desktop can't receive. @type {import("./frames.js").Send} */
   send = (channel, content) => {
-    if (this.state.is !== "shown") return;
-    if (this.state.hasFrames) this.#socket?.send(frame(channel, content));
-    else if (channel === VNC) this.#socket?.send(content);
+    if (this.state.is === "shown") this.#socket?.send(frame(channel, content));
   };
 
   /** @param {string} text */
@@ -112,7 +110,6 @@ export class Connection {
     if (typeof data === "string") return this.#read(JSON.parse(data), socket);
     if (this.state.is !== "shown") return;
     const bytes = new Uint8Array(data);
-    if (!this.state.hasFrames) return this.#page.onFrame(VNC, bytes);
     try {
       for (const [channel, content] of this.#frames.read(bytes)) this.#page.onFrame(channel, content);
     } catch (error) {
@@ -142,7 +139,7 @@ export class Connection {
         this.#wasShown = true;
         this.#lastUse = this.#page.clock.now();
         this.#addresses = this.#addresses.slice(-1);
-        return this.#enter({ is: "shown", place: { server: message.server, session: message.session }, hasFrames: Boolean(message.has_frames) });
+        return this.#enter({ is: "shown", place: { server: message.server, session: message.session } });
       case "end":
         if (message.may_pass && this.#wasShown) return this.#fail(message.text);
         this.#close();
@@ -150,11 +147,10 @@ export class Connection {
           this.wanted.delete("session");
           this.#page.onLogout?.();
         }
-        // A broker of version 0.2.0 names no next step.
         return this.#enter({
           is: "ended",
-          text: message.needs_login ? this.#whyLoggedOut(message.text) : message.text,
-          next: message.next ?? (message.needs_login ? "login" : this.state.is === "shown" ? "open" : "retry"),
+          text: message.next === "login" ? this.#whyLoggedOut(message.text) : message.text,
+          next: message.next,
           stuck: message.stuck,
           others: message.others,
         });

@@ -63,8 +63,8 @@ export class FilePanel {
     this.#showButton();
     button.textContent = allowed.download ? tr("Files") : tr("Upload");
     element("upload", HTMLButtonElement).hidden = !allowed.upload;
-    element("upload-folder", HTMLButtonElement).hidden = !allowed.upload || !allowed.folders;
-    element("archive", HTMLButtonElement).hidden = !allowed.folders;
+    element("upload-folder", HTMLButtonElement).hidden = !allowed.upload;
+    element("archive", HTMLButtonElement).hidden = !allowed.download;
     if (!allowed.download) browser.hidden = true;
   }
 
@@ -80,9 +80,9 @@ export class FilePanel {
   }
 
   #showButton() {
-    const { upload, download, folders } = this.#allowed;
+    const { upload, download } = this.#allowed;
     button.hidden = this.#isLocked || (!upload && !download);
-    element("folders", HTMLButtonElement).hidden = button.hidden || !upload || !folders || Boolean(download);
+    element("folders", HTMLButtonElement).hidden = button.hidden || !upload || Boolean(download);
   }
 
   /** @type {import("./frames.js").Send} */

@@ -82,7 +82,7 @@ const connection = new Connection(new URLSearchParams(location.search), {
     if (channel === CONTROL) {
       const offer = /** @type {import("../messages.js").Capabilities} */ (fromJson(content));
       accept(offer);
-      files.attach(new Transfers(connection.send, () => performance.now(), offer), offer);
+      files.attach(new Transfers(connection.send, () => performance.now()), offer);
     }
     if (channel === LOCK) followLock(Boolean(fromJson(content)));
     if (channel === OPUS || channel === PCM) sound.receive(channel, content);
@@ -150,7 +150,7 @@ function showState(state) {
   windowList?.show([]);
   menu?.reset();
   accept({ sound: false, upload: false, download: false });
-  files.attach(state.is === "ended" || (state.is === "shown" && !state.hasFrames) ? "ended" : "connecting");
+  files.attach(state.is === "ended" ? "ended" : "connecting");
   if (state.is === "shown") {
     // A reload must not ask for an earlier session.
     if (new URLSearchParams(location.search).has("session")) history.replaceState(history.state, "", `?${connection.wanted}`);
@@ -192,7 +192,7 @@ function followMute() {
 }
 
 /**
- * Shows the controls for what the server offers. Servers of version 0.3.0 don't mention the clipboard.
+ * Shows the controls for what the server offers. Until it has answered, the clipboard follows the profile.
  * @param {import("../messages.js").Capabilities} offer
  */
 function accept(offer) {
@@ -241,9 +241,7 @@ async function endSession(place) {
 function changeLayout() {
   const { state } = connection;
   // Otherwise, the next connection takes the layout along.
-  if (state.is !== "shown") return;
-  if (state.hasFrames) connection.send(CONTROL, toJson({ do: "layout", name: layout.value }));
-  else connection.open(tr("Changing the keyboard layout…"));
+  if (state.is === "shown") connection.send(CONTROL, toJson({ do: "layout", name: layout.value }));
 }
 
 // Otherwise, the desktop would wait for a reload, and the list would call it running.

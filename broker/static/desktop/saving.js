@@ -98,11 +98,11 @@ async function onDisk(name) {
  * Saves an attachment. With another type, a file could run scripts in the name of this site.
  * @param {string} name
  * @param {BlobPart[]} parts
- * @param {(stored: Blob) => Promise<void>} [verify] Missing if transfers.js comes from a broker of version 0.3.0.
+ * @param {(stored: Blob) => Promise<void>} verify
  */
 async function save(name, parts, verify) {
   const file = new Blob(parts, { type: "application/octet-stream" });
-  await verify?.(file);
+  await verify(file);
   const href = URL.createObjectURL(file);
   create("a", { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), COPY_TIMEOUT);

@@ -2,12 +2,10 @@
 //
 // Paths and names from the server need not be UTF-8, so each of their characters stands for one byte.
 
-import { tr } from "../texts.js";
+import { render, tr } from "../texts.js";
 import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "./frames.js";
 import { abortable, Pipeline } from "./pipeline.js";
-import { fromServer } from "./wording.js";
 
-const NO_FOLDERS = tr("This server's version can't transfer folders; pack the folder into an archive first.");
 // The page does not respond while it checks this much of a stored file.
 const VERIFY_BYTES = 2 << 20;
 // Each read takes several round trips between the browser's processes, so small files are read side by side.
@@ -41,15 +39,13 @@ export class ConnectionLost extends Error {
 export class Transfers {
   #send;
   #now;
-  #hasFolders;
   /** Settles when the server has answered all requests of the last transfer. @type {Promise<unknown>} */
   #idle = Promise.resolve();
   /** Those who wait for answers, the oldest first. Null once the connection has ended. @type {((answer: Answer) => void)[] | null} */
   #waiting = [];
 
-  /** @param {import("./frames.js").Send} send @param {() => number} now @param {{ folders?: boolean }} capabilities */
-  constructor(send, now, { folders } = {}) {
-    this.#hasFolders = folders;
+  /** @param {import("./frames.js").Send} send @param {() => number} now */
+  constructor(send, now) {
     this.#send = send;
     this.#now = now;
   }
@@ -79,13 +75,11 @@ export class Transfers {
    * @param {UploadWatcher} watcher
    */
   async upload(uploads, folder, watcher) {
-    // A server of version 0.3.0 would put all files into one folder.
-    if (!this.#hasFolders && uploads.some((upload) => upload.subfolders.length)) throw new Error(NO_FOLDERS);
     await abortable(this.#idle, watcher.signal);
     const pipeline = new Pipeline(this.#now, watcher.signal);
     try {
       // The server's default changes when a first login creates the folder of the desktop, so all files name the same folder.
-      if (folder === null && this.#hasFolders) {
+      if (folder === null) {
         folder = expect("created", await abortable(this.#order({ do: "mkdir", folder, subfolders: [] }), watcher.signal)).folder;
         watcher.onFolder(folder);
       }
@@ -118,7 +112,7 @@ export class Transfers {
     const on = (expected, onSuccess) => (answer) => {
       if (upload.state !== "waiting") return;
       if ("folder" in answer) watcher.onFolder(answer.folder);
-      if (answer.is === "failed") return settle("failed", fromServer(answer.text, answer.message));
+      if (answer.is === "failed") return settle("failed", render(answer.message));
       if (answer.is === "exists" || answer.is === "stored") return settle(answer.is);
       expect(expected, answer);
       onSuccess();
@@ -157,14 +151,13 @@ export class Transfers {
       sink = await openSink(size);
       const received = await this.#receivePieces(source, size, sink, watcher);
       const answer = await abortable(this.#order({ do: "close" }), signal);
-      // Servers of version 0.3.0 send no checksum.
-      const closed = answer.is === "done" ? null : expect("closed", answer);
-      if (closed && closed.crc32 !== received.crc32) throw new Error(tr("The file was damaged on its way."));
+      const closed = expect("closed", answer);
+      if (closed.crc32 !== received.crc32) throw new Error(tr("The file was damaged on its way."));
       await sink.finish(async (stored) => {
         await verify(stored, received.size, received.crc32);
         signal.throwIfAborted();
       });
-      return closed?.warning && fromServer(closed.warning, closed.message);
+      return closed.message && render(closed.message);
     } catch (error) {
       this.#idle = this.#order({ do: "close" });
       await sink?.discard();
@@ -217,7 +210,7 @@ export class Transfers {
  */
 function expect(kind, answer) {
   if (answer.is === "lost") throw new ConnectionLost();
-  if (answer.is === "failed") throw new Error(fromServer(answer.text, answer.message));
+  if (answer.is === "failed") throw new Error(render(answer.message));
   if (answer.is !== kind) throw new Error(tr("The server has sent a wrong answer."));
   return /** @type {Extract<Answer, { is: Kind }>} */ (answer);
 }

@@ -1,6 +1,6 @@
 // Names, sizes and errors of files, as users read them.
 
-import { decimal, render, tr } from "../texts.js";
+import { decimal, tr } from "../texts.js";
 
 /** Texts for the browser's own errors. @type {Record<string, string | undefined>} */
 const REASONS = {
@@ -14,9 +14,6 @@ export const readable = (raw) => new TextDecoder().decode(Uint8Array.from(raw, (
 
 /** @param {unknown} error */
 export const reasonOf = (error) => (error instanceof Error ? (REASONS[error.name] ?? error.message) : `${error}`);
-
-/** Servers up to version 0.5.0 send only English, without a full stop. @param {string} text @param {import("../messages.js").Text | null} [message] */
-export const fromServer = (text, message) => (message ? render(message) : `${text}.`);
 
 /** @param {number} nBytes */
 export function sizeText(nBytes) {

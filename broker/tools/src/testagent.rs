@@ -69,11 +69,6 @@ pub(crate) struct TestAgent {
     #[arg(long, value_name = "KEY", value_parser = PublicKey::parse)]
     pubkey: Option<PublicKey>,
 
-    /// Ask the agent of the mesh on this server for its state, with the certificate of the broker. An
-    /// option of the first version, now `x2gobrokerctl status --node`.
-    #[arg(long, hide = true, requires = "host")]
-    mesh: bool,
-
     /// Enable debug logging.
     #[arg(short, long)]
     debug: bool,
@@ -105,10 +100,6 @@ fn run(options: &TestAgent) -> Result<()> {
     let config = configuration(&options.sources)?;
     if privileges::is_root() {
         privileges::drop_to(&config.process.user, &config.process.group)?;
-    }
-    if options.mesh {
-        let state = ctl::state_of(&config.mesh.identity, &options.host);
-        return print(&block_on(state)??);
     }
     let task = if options.list_tasks {
         Task::AvailableTasks

@@ -3,7 +3,6 @@
 mod location;
 mod promote;
 mod report;
-mod show;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::net::SocketAddr;
@@ -149,12 +148,6 @@ enum Command {
     /// List members with a valid certificate, followed by members whose expired certificate can
     /// still be renewed. The hosts that are known to have the CA's key are named on standard error.
     Members,
-    /// Show the contents of certificates.
-    #[command(hide = true)]
-    Show {
-        /// Certificate file, CA directory or member directory.
-        path: Option<PathBuf>,
-    },
 }
 
 #[derive(Debug, Args)]
@@ -207,7 +200,7 @@ impl Cli {
         let host = Host::below(&self.root);
         match self.command {
             Command::Init { .. } => note(&location::warning_for_init(&host, &self.dir())),
-            Command::Export { restored: true } | Command::Show { .. } => {}
+            Command::Export { restored: true } => {}
             Command::Serve { .. } => location::refuse_missing(&host, &self.dir())?,
             _ => process::block_on(location::refuse_inactive(&host, &self.dir()))?,
         }
@@ -330,7 +323,6 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
             );
             CaCopy::of_directory(&dir)?.to_text()
         }
-        Command::Show { path } => show::show(&path.unwrap_or(dir), clock.now())?,
         Command::Members => {
             let listed = report::members(&members(&dir, clock)?)
                 + &report::absent(&absent_members(&dir, clock)?);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use runtime::{Clock, process};
 
@@ -153,7 +153,7 @@ impl RetireFacts {
     fn is_server(&self) -> bool {
         self.roles
             .iter()
-            .any(|role| matches!(role, (Role::Agent, CertificateStatus::Accepted { .. })))
+            .any(|role| matches!(role, (Role::Agent, CertificateStatus::Accepted)))
     }
 }
 
@@ -201,14 +201,11 @@ fn plan(facts: &RetireFacts) -> Result<Plan> {
     for &(role, status) in &facts.roles {
         let dir = member_directory(role);
         match status {
-            CertificateStatus::Accepted { can_leave: true } => {
+            CertificateStatus::Accepted => {
                 plan.apply(
                     [Change::GiveUpCertificate(dir.clone())],
                     format!("Gave up the role {role}\n"),
                 );
-            }
-            CertificateStatus::Accepted { can_leave: false } => {
-                bail!("the CA service is too old for this; update x2gobroker-ca")
             }
             // The server has left.
             CertificateStatus::Missing if role == Role::Agent => {}

@@ -74,9 +74,7 @@ impl SshdReload {
             return Ok(None);
         };
         let socket = UnitState::read(host, SOCKET).await?;
-        let loaded_at = host
-            .changed_at(PID_FILE)
-            .max(host.changed_at(CURRENT_STAMP));
+        let loaded_at = host.changed_at(PID_FILE);
         if loaded_at < edited_at || !(service.is_started() || socket.is_active()) {
             return Ok(None);
         }
@@ -180,8 +178,6 @@ async fn first_byte(address: SocketAddr) -> io::Result<u8> {
 }
 
 pub const PROGRAM: &str = "/usr/sbin/sshd";
-/// Version 0.4.0 writes it after it has touched sshd's files without changing them.
-const CURRENT_STAMP: &str = "/run/x2gobroker-sshd.current";
 /// sshd writes it at each start and reload, once it listens.
 const PID_FILE: &str = "/run/sshd.pid";
 const SOCKET: &str = "ssh.socket";

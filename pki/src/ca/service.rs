@@ -226,7 +226,7 @@ impl CaService {
             brokers: brokers(authority),
             newest_root: authority.cas.newest_root(),
             departed: departed.into_iter().collect(),
-            lets_all_roles_leave: true,
+            lets_all_roles_leave: crate::previous_release::LETS_ALL_ROLES_LEAVE,
         };
         self.roster.send_if_modified(|roster| {
             let is_new = *roster != next;

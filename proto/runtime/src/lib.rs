@@ -39,4 +39,4 @@ pub use random::{NoRandomness, hex, random_bytes, unhex};
 pub use rustls_pki_types::UnixTime;
 pub use text::{log_name, printable, printable_lines};
 pub use units::hidden_units;
-pub use version::version;
+pub use version::{OLDEST_MEMBER, is_too_old, version};

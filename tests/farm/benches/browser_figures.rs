@@ -104,7 +104,7 @@ pub(super) fn median(mut times: Vec<Duration>) -> Duration {
 /// Instead of VNC, it reads a line with the operands of dd, sends that much, and then echoes.
 const SCREEN: &str = r#"#!/bin/sh
 dd bs=4096 count=1 of=/dev/null status=none
-echo "x2gobroker-screen shows alice-50-1_stDdesk_dp24"
+echo "x2gobroker-screen frames alice-50-1_stDdesk_dp24"
 read -r operands
 dd if=/dev/zero status=none $operands
 exec cat

@@ -102,7 +102,7 @@ def watch_sockets() -> None:
 
 
 def send_cut_text(text: str) -> None:
-    """Pastes whatever the server has offered, as a page of version 0.3.0 does. Needs watch_sockets."""
+    """Pastes whatever the server has offered, as a changed page could. Needs watch_sockets."""
     message = struct.pack(">B3xI", 6, len(text)) + text.encode()
     user.js("lastSocket.send(Uint8Array.from(arguments[0]))", list(struct.pack(">BI", 0, len(message)) + message))
 

@@ -5,7 +5,7 @@ Prints each text message of the broker, "picture"
 with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login, and
 log in again if that has ended before the desktop is shown. The
 field "answer" of the query answers the prompts of sshd. A last field "paste" is pasted into the desktop.
-With the field "tab", it uses frames, and prints the answers about files. It also prints each copied text, and with the
+It also prints the answers about files, each copied text, and with the
 field "colours", each new colour of the point (50, 50)."""
 
 import http.client
@@ -22,6 +22,7 @@ SILENCE_TIMEOUT = 60
 VNC_CHANNEL, FILE_CHANNEL = 0, 5
 broker, user, query, *input_paths = sys.argv[1:]
 cookie_file = f"/tmp/cookie-of-{user}"
+tab = "" if "&tab=" in query else f"&tab={os.getpid()}"
 
 
 def post(path, form="", cookie=""):
@@ -52,7 +53,7 @@ class Tab:
         self.socket = socket.create_connection((broker, 8080), timeout=SILENCE_TIMEOUT)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.sendall(
-            f"GET /sessions/socket?{query}&width=800&height=600&keyboard=us HTTP/1.1\r\nHost: {broker}:8080\r\n"
+            f"GET /sessions/socket?{query}{tab}&width=800&height=600&keyboard=us HTTP/1.1\r\nHost: {broker}:8080\r\n"
             f"Origin: http://{broker}:8080\r\nCookie: {cookie}\r\nConnection: upgrade\r\nUpgrade: websocket\r\n"
             "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n".encode())
         self.stream = self.socket.makefile("rb")
@@ -64,8 +65,7 @@ class Tab:
         self.is_connected = False
 
     def send(self, data, channel=VNC_CHANNEL):
-        if "&tab=" in query:
-            data = struct.pack(">BI", channel, len(data)) + data
+        data = struct.pack(">BI", channel, len(data)) + data
         self.socket.sendall(bytes([0x82, 0x80 | len(data), 0, 0, 0, 0]) + data)
 
     def receive(self, n_bytes):
@@ -78,10 +78,8 @@ class Tab:
             data = self.stream.read(length)
             if head[0] & 0xF == 1:
                 self.read_news(data.decode())
-            elif "&tab=" in query:
-                self.read_frames(data)
             else:
-                self.vnc += data
+                self.read_frames(data)
         data, self.vnc = self.vnc[:n_bytes], self.vnc[n_bytes:]
         return data
 
@@ -106,7 +104,7 @@ class Tab:
     def read_news(self, text):
         kind = json.loads(text)["is"]
         self.was_shown |= kind == "shown"
-        if may_log_in_again and not self.was_shown and json.loads(text).get("needs_login"):
+        if may_log_in_again and not self.was_shown and json.loads(text).get("next") == "login":
             raise LoginEndedError
         if kind != "heartbeat":
             print(text, flush=True)

@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::scene::{Peers, Scene, Services, Wait};
+use super::scene::{Scene, Services, Wait};
 
 /// Opens a tab, and returns when the broker has finished with it.
 pub(super) async fn open(services: &Services<'_>, id: u64, closed: CancellationToken) {
@@ -27,10 +27,10 @@ pub(super) async fn open(services: &Services<'_>, id: u64, closed: CancellationT
         size: Size::nearest(800, 600),
         keyboard: Keyboard::default(),
         locales: Locales::default(),
-        tab: (scene.script.peers == Peers::Current).then_some(Tab {
+        tab: Tab {
             id,
             reconnects: false,
-        }),
+        },
     };
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let name = format!("page {id}");

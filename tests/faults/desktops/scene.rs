@@ -29,17 +29,9 @@ pub(super) struct Script {
     pub(super) login: BrowserLogin,
     /// The user's session at the beginning.
     pub(super) session: Option<SessionState>,
-    pub(super) peers: Peers,
     /// Each happens so long after a wait has first begun.
     pub(super) events: Vec<(Wait, Duration, Event)>,
     pub(super) ending: Ending,
-}
-
-/// The version of pages and servers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Peers {
-    Current,
-    Version0_2,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,11 +129,10 @@ impl fmt::Display for Script {
         let Self {
             login,
             session,
-            peers,
             events,
             ending,
         } = self;
-        write!(f, "{login:?}-{session:?}-{peers:?}-{ending:?}")?;
+        write!(f, "{login:?}-{session:?}-{ending:?}")?;
         events
             .iter()
             .try_for_each(|(wait, _, event)| write!(f, "-{event:?}@{wait:?}"))
@@ -302,11 +293,9 @@ impl Scene<'_> {
 
     /// The queue has one place at sshd, and one for starts.
     fn reset_queue(&self, server: HostName) {
-        if self.script.peers == Peers::Current {
-            let mut queue = Queue::new(2);
-            queue.set_max_startups(Some(2));
-            self.farm.wires.queues.lock().unwrap().insert(server, queue);
-        }
+        let mut queue = Queue::new(2);
+        queue.set_max_startups(Some(2));
+        self.farm.wires.queues.lock().unwrap().insert(server, queue);
     }
 
     /// On each server, another user logs in for 4 s, and starts a desktop until 14 s.

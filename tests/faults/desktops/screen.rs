@@ -9,7 +9,7 @@ use russh::{Channel, ChannelMsg};
 use tests::lab::HostName;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::scene::{Ending, Peers, Scene, WORKING_TIME, Wait};
+use super::scene::{Ending, Scene, WORKING_TIME, Wait};
 use crate::network::node;
 
 pub(super) struct Screen<'a> {
@@ -37,9 +37,6 @@ impl Screen<'_> {
             !scene.logout.is_cancelled(),
             "nothing starts after a logout",
         );
-        let known = request
-            .known
-            .filter(|_| scene.script.peers == Peers::Current);
         scene.begin(Wait::Start);
         let session = match request.session {
             ScreenSession::Start(..) => {
@@ -51,19 +48,19 @@ impl Screen<'_> {
                 );
                 let mut found =
                     Vec::from_iter(sessions(scene, server).into_iter().map(|row| row.id));
-                found.retain(|id| known.as_ref().is_some_and(|known| !known.contains(id)));
+                found.retain(|id| !request.known.contains(id));
                 if !found.is_empty() {
                     return self.report(&Report::Found(found)).await;
                 }
                 scene.check(
-                    known.is_none() || sessions(scene, server).is_empty(),
+                    sessions(scene, server).is_empty(),
                     "a second tab starts no second session",
                 );
                 create_session(scene, server)
             }
             ScreenSession::Resume(record) => {
                 let has_owner = scene.viewers.borrow().contains_key(&record.id);
-                if known.is_some() && !has_owner && self.is_running(&record.id) {
+                if !has_owner && self.is_running(&record.id) {
                     self.report(&Report::InUse).await?;
                     scene.begin(Wait::Takeover);
                     scene.check(
@@ -81,12 +78,7 @@ impl Screen<'_> {
             .insert(session.clone(), self.number);
         sleep(Duration::from_secs(2)).await;
         set_state(scene, server, &session, SessionState::Running);
-        let report = if request.tab.is_some() {
-            Report::Frames
-        } else {
-            Report::Shows
-        };
-        self.report(&report(session.clone())).await;
+        self.report(&Report::Frames(session.clone())).await;
         let _or_closed = self.channel.data_bytes("picture").await;
         self.relay(&session).await
     }

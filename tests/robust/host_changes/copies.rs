@@ -297,22 +297,6 @@ fn refusal_tells_a_broker_that_is_ahead_from_a_conflict() {
 }
 
 #[test]
-fn settings_for_sign_on_that_an_older_broker_can_not_read_come_in_a_bundle_that_it_refuses() {
-    let site = LoopbackSite::create();
-    let [first, second, _third] = &three_brokers(&site);
-    for (lines, version) in [
-        ("require = ['groups=x']", 1),
-        ("claim-lookup = 'extended'", 2),
-    ] {
-        let bundle = first.run(&format!(
-            "echo \"{PROVIDER}\n{lines}\" | install -m 600 /dev/stdin {SIGN_ON}; {PUSH}; x2gobroker-setup --export"
-        ));
-        assert!(bundle.contains(&format!("{{\"x2gobroker-setup\":{version},")));
-        assert!(second.run(&format!("cat {SIGN_ON}")).contains(lines));
-    }
-}
-
-#[test]
 fn daemon_gets_revisions_but_no_digest_of_a_secret() {
     let site = LoopbackSite::create();
     let hosts = three_brokers(&site);
@@ -335,30 +319,14 @@ fn daemon_gets_revisions_but_no_digest_of_a_secret() {
 }
 
 #[test]
-fn copy_from_a_version_without_revisions_undoes_nothing_and_is_not_undone() {
+fn copy_from_a_version_without_revisions_is_refused() {
     let site = LoopbackSite::create();
-    let [first, second, third] = &three_brokers(&site);
+    let [_first, second, third] = &three_brokers(&site);
+    third.run(&format!("echo name=Third >>{PROFILES}"));
     let from_older = "../127.0.0.3/usr/sbin/x2gobroker-setup --export | sed -e s/revisions/unknown/ -e /^x2gobroker-signature/d | x2gobroker-setup --from -";
-    first.run(&format!(
-        "echo name=First >>{PROFILES}; x2gobroker-setup --export"
-    ));
-    assert!(
-        first
-            .try_run(from_older)
-            .unwrap_err()
-            .contains("would undo")
-    );
-    second.run(&format!("{from_older} --overwrite"));
-    for key in ["name", "command"] {
-        third.run(&format!("echo {key}=Third >>{PROFILES}"));
-        assert!(!second.run(from_older).contains("undo"));
-    }
-    assert!(
-        first
-            .try_run(PUSH)
-            .unwrap_err()
-            .contains("nothing was changed on 127.0.0.2")
-    );
+    let refusal = second.try_run(from_older).unwrap_err();
+    assert!(refusal.contains("update the older one"), "{refusal}");
+    assert!(!second.run(&format!("cat {PROFILES}")).contains("Third"));
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub(super) enum Policy {
     Fewest,
 }
 
-/// Agents up to version 0.5.0 don't report young sessions, nor what profiles need.
+/// Legacy agents report neither young sessions nor what profiles need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Agents {
     Current,

@@ -38,9 +38,3 @@ pub(super) fn reason_of(error: &anyhow::Error) -> Text {
         }
     }
 }
-
-/// Returns the English text for pages up to version 0.5.0, which add the last full stop themselves.
-pub(super) fn for_older_pages(text: &Text) -> String {
-    let english = text.to_string();
-    english.trim_suffix('.').to_owned()
-}

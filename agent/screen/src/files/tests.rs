@@ -24,6 +24,8 @@ use proto::Text;
 struct Site {
     server: FileServer,
     folder: TempDir,
+    /// Of the current upload.
+    sent: flate2::Crc,
     _leftover: Leftover,
 }
 
@@ -38,6 +40,7 @@ impl Site {
                 || Mode::S_IWOTH,
             ),
             folder: tempfile::tempdir().unwrap(),
+            sent: flate2::Crc::new(),
             _leftover: leftover,
         }
     }
@@ -47,6 +50,9 @@ impl Site {
     }
 
     fn command(&mut self, command: &Value) -> FileReply {
+        if command["do"] == "create" {
+            self.sent.reset();
+        }
         self.server
             .answer(Channel::FileCommand, command.to_string().as_bytes())
     }
@@ -57,11 +63,12 @@ impl Site {
     }
 
     fn write(&mut self, text: &str) -> FileReply {
+        self.sent.update(text.as_bytes());
         self.server.answer(Channel::FileData, text.as_bytes())
     }
 
     fn finish(&mut self, size: u64) -> FileReply {
-        self.command(&json!({"do": "finish", "size": size}))
+        self.command(&json!({"do": "finish", "size": size, "crc32": self.sent.sum()}))
     }
 
     fn open(&mut self, name: &str) -> FileReply {
@@ -84,7 +91,6 @@ impl Site {
 /// `sentence` must be one that a catalogue can translate.
 fn failed(sentence: &'static str) -> FileReply {
     FileReply::Failed {
-        text: sentence.trim_end_matches('.').to_owned(),
         message: Text::new(sentence, None, []),
     }
 }
@@ -408,10 +414,7 @@ fn samples_for_the_page() {
             sent: Some(Fingerprint { size: 4, crc32: 1 }),
         },
         FileCommand::Mkdir(destination()),
-        FileCommand::Finish {
-            size: 4,
-            crc32: Some(1),
-        },
+        FileCommand::Finish { size: 4, crc32: 1 },
         FileCommand::Open { path: path() },
         FileCommand::Archive { path: path() },
         FileCommand::Read { length: 4 },
@@ -449,7 +452,10 @@ fn lock_lets_only_the_transfers_under_way_finish() {
     let create = |name| json!({"do": "create", "folder": folder, "name": name, "replaces": false});
     let open = json!({"do": "open", "path": site.path("secret")});
     let list = json!({"do": "list", "folder": folder, "filter": ""});
-    let (finish, close) = (json!({"do": "finish", "size": 0}), json!({"do": "close"}));
+    let (finish, close) = (
+        json!({"do": "finish", "size": 0, "crc32": 0}),
+        json!({"do": "close"}),
+    );
     for (is_locked, command, is_served) in [
         (false, &open, true),
         (true, &list, false),

@@ -102,14 +102,13 @@ impl Upload {
         self.file.write_all(bytes)
     }
 
-    pub(super) fn finish(self, size: u64, crc32: Option<u32>) -> Result<()> {
+    pub(super) fn finish(self, size: u64, crc32: u32) -> Result<()> {
         ensure!(
             self.file.metadata()?.len() == size,
             text!("The file has changed during the upload.")
         );
-        let received = self.received.sum();
         ensure!(
-            crc32.is_none_or(|sent| sent == received),
+            crc32 == self.received.sum(),
             text!("The file was damaged on its way.")
         );
         // NFS may report a full quota only now.
@@ -121,12 +120,12 @@ impl Upload {
         let temporary = if let Some(name) = name {
             // Some FUSE file systems store a file only when it is closed.
             drop(self.file);
-            verify(&name, size, received)?;
+            verify(&name, size, crc32)?;
             locked(slot)
                 .take()
                 .ok_or_else(|| text!("The connection was lost."))?
         } else {
-            verify(&path_of(&self.file), size, received)?;
+            verify(&path_of(&self.file), size, crc32)?;
             self.link()?
         };
         if self.replaces {

@@ -6,8 +6,8 @@
 //! Symptom: a session with moving pictures crashes at a suspension, or at the next resume. Affects x2gokdrive 0.0.0.3.
 
 use std::io::{self, Write as _};
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use agent::host::sockets::has_unsent_data;
 use anyhow::{Context as _, Result};

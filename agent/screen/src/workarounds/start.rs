@@ -57,8 +57,6 @@ async fn wait_for_turn(socket: &Path) -> io::Result<UnixStream> {
 }
 
 /// Returns when the agent misses a ping. The kernel accepts connections even for an agent that hangs.
-///
-/// Agents of all versions answer these pings. Bytes on the ticket's connection would end its wait with version 0.5.0.
 async fn wait_until_silent(socket: &Path) {
     let ping = async || {
         let mut agent = UnixStream::connect(socket).await?;
@@ -120,6 +118,6 @@ const MAX_STARTS: usize = 3;
 const CLIENT_LEFT: &str = "client-left";
 /// Most starts have their turn before the first ping.
 const PING_PAUSE: Duration = Duration::from_secs(2);
-/// A false alarm lets a whole class start at once. An agent of version 0.5.0 can wait three seconds for the name service.
+/// A false alarm lets a whole class start at once.
 const PING_TIMEOUT: Duration = Duration::from_secs(7);
 const PAUSE: Duration = Duration::from_millis(100);

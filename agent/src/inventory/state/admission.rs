@@ -317,7 +317,7 @@ impl State {
             && self.starts.has_failed(&request.user, now)
     }
 
-    /// The counts of this server can't say that only one profile fails, and brokers of earlier versions don't read all of them.
+    /// The counts of this server can't say that only one profile fails.
     fn fails_for_others(&self, request: &Request, now: Instant) -> bool {
         let concerns_it = |blame: Blame| blame.concerns(request.profile.as_ref());
         !request.forced && !request.purpose.is_xpra() && self.warning(now).is_some_and(concerns_it)

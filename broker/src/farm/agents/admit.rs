@@ -6,7 +6,7 @@ use pki::ConnectError;
 use proto::v1::admit_response::Verdict as WireVerdict;
 use proto::v1::refused::Reason as Refusal;
 use proto::v1::{AdmitRequest, AdmitResponse, LoginProof, LoginTarget, WithdrawRequest};
-use proto::{NodeState, Readiness, SessionRecord, Username, WireError};
+use proto::{NodeState, SessionRecord, Username, WireError};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tonic::Status;
@@ -21,7 +21,7 @@ pub struct Attempt {
     pub forced: bool,
     /// Ask only for a new session, although the user can resume one: X2Go Client lets the user choose.
     pub only_new: bool,
-    /// Ask for no new reservation, since a limit of the farm may not allow one. Agents of earlier versions ignore this.
+    /// Ask for no new reservation, since a limit of the farm may not allow one.
     pub only_existing: bool,
 }
 
@@ -99,12 +99,7 @@ impl AdmitCall {
         if matches!(response, Ok(_) | Err(AskError::Failed { .. })) {
             self.keep();
         }
-        let admission = self.link.valid(read_admission(response?))?;
-        if attempt.only_new {
-            Ok(admission.without_resuming())
-        } else {
-            Ok(admission)
-        }
+        self.link.valid(read_admission(response?, attempt.only_new))
     }
 }
 
@@ -119,26 +114,9 @@ impl Drop for AdmitCall {
         };
         let mut client = self.link.client();
         self.link.withdrawals.spawn(async move {
-            // The reservation also expires, and agents of earlier versions don't know the call.
+            // The reservation also expires.
             let _may_fail = timeout(WITHDRAW_TIMEOUT, client.withdraw(request)).await;
         });
-    }
-}
-
-impl Admission {
-    /// Corrects the answer of an agent of an earlier version, which ignores `only_new` and offers sessions
-    /// to resume. The state in its answer tells whether it takes a new one.
-    fn without_resuming(mut self) -> Self {
-        if let Verdict::Resume(_) = self.verdict {
-            self.verdict = match self.state.readiness {
-                Readiness::Ready => Verdict::Admitted,
-                Readiness::Full => Verdict::Refused(Refusal::Full),
-                Readiness::Draining(_) => Verdict::Refused(Refusal::Draining),
-                Readiness::NotReady { .. } => Verdict::Refused(Refusal::NotReady),
-                Readiness::Leaving => Verdict::Refused(Refusal::Leaving),
-            };
-        }
-        self
     }
 }
 
@@ -147,13 +125,14 @@ fn has_lost_connection(status: &Status) -> bool {
     std::error::Error::source(status).is_some() && ConnectError::find_in(status).is_none()
 }
 
-fn read_admission(wire: AdmitResponse) -> Result<Admission, WireError> {
+fn read_admission(wire: AdmitResponse, only_new: bool) -> Result<Admission, WireError> {
     let missing = |field| WireError {
         message: "AdmitResponse",
         field,
     };
     let state = wire.state.ok_or_else(|| missing("state"))?.try_into()?;
     let verdict = match wire.verdict.ok_or_else(|| missing("verdict"))? {
+        WireVerdict::Resume(_) if only_new => return Err(missing("verdict.resume")),
         WireVerdict::Resume(resume) => {
             let records = resume
                 .sessions
@@ -170,7 +149,7 @@ fn read_admission(wire: AdmitResponse) -> Result<Admission, WireError> {
             return Err(missing("verdict.refused.reason"));
         }
         WireVerdict::Refused(refused) => Verdict::Refused(match refused.exact_reason() {
-            // The agent has an earlier version, or a later one with a new reason.
+            // The agent has a later version, with a new reason.
             Refusal::Unspecified => refused.reason(),
             exact => exact,
         }),
@@ -223,7 +202,8 @@ mod tests {
     #[test]
     fn verdicts_are_parsed() {
         use v1::admit_response::Verdict as Wire;
-        let read = |verdict| read_admission(answer(verdict)).map(|admission| admission.verdict);
+        let read =
+            |verdict| read_admission(answer(verdict), false).map(|admission| admission.verdict);
         assert_eq!(read(Wire::Admitted(v1::Admitted {})), Ok(Verdict::Admitted));
         let crowded = Refusal::Crowded.into();
         for (reason, exact_reason, expected) in [
@@ -241,6 +221,17 @@ mod tests {
     }
 
     #[test]
+    fn session_to_resume_is_no_answer_to_a_request_for_a_new_one() {
+        let line = "332|alice-50-1797530176_stRTERMINAL_dp24|50|s1|S|2026-12-17T17:56:17|\
+            7c328fc503e13bf465e53fa3a7cb1236|10.77.0.20|36395|36396|2026-12-17T17:56:24|alice|47|36397|-1|-1";
+        let sessions = vec![line.to_owned()];
+        let resume = answer(v1::admit_response::Verdict::Resume(v1::Resume { sessions }));
+        let is_read =
+            [false, true].map(|only_new| read_admission(resume.clone(), only_new).is_ok());
+        assert_eq!(is_read, [true, false]);
+    }
+
+    #[test]
     fn malformed_answers_are_refused() {
         use v1::admit_response::Verdict as Wire;
         for verdict in [
@@ -251,10 +242,10 @@ mod tests {
             Wire::Refused(v1::Refused::default()),
         ] {
             assert!(
-                read_admission(answer(verdict.clone())).is_err(),
+                read_admission(answer(verdict.clone()), false).is_err(),
                 "{verdict:?}"
             );
         }
-        assert!(read_admission(v1::AdmitResponse::default()).is_err());
+        assert!(read_admission(v1::AdmitResponse::default(), false).is_err());
     }
 }

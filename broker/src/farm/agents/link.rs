@@ -117,7 +117,7 @@ impl AgentLink {
             .answer(PING_TIMEOUT, self.client().ping(PingRequest {}))
             .await
         {
-            // Agents of earlier versions don't know the call, and say so just as fast.
+            // An error comes back just as fast.
             Ok(_) | Err(AskError::Failed { .. }) => Some(begun.elapsed()),
             Err(_) => None,
         }

@@ -7,7 +7,6 @@ use proto::{StepResult, Username};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
-use tonic::Code;
 
 use super::link::{AgentLink, AskError};
 
@@ -41,8 +40,6 @@ pub(crate) enum Position {
     /// Counted from 1.
     Waiting(u32),
     Served,
-    /// The agent has version 0.2.0.
-    NoQueue,
     /// sshd would refuse the login, because of this step.
     Refused(StepResult),
     /// The agent does not answer, or its queue is full.
@@ -100,7 +97,7 @@ impl AgentLink {
             let pause = match position {
                 Some(Position::Waiting(place)) => (PAUSE_PER_PLACE * place).min(LONGEST_PAUSE),
                 Some(Position::Served) | None => LONGEST_PAUSE,
-                Some(Position::NoQueue | Position::Refused(_) | Position::Lost) => {
+                Some(Position::Refused(_) | Position::Lost) => {
                     return drop(positions.send_replace(position));
                 }
             };
@@ -129,9 +126,6 @@ impl AgentLink {
                 (None, 0) => Position::Served,
                 (None, place) => Position::Waiting(place),
             }),
-            Err(AskError::Failed { status, .. }) if status.code() == Code::Unimplemented => {
-                Ok(Position::NoQueue)
-            }
             Err(error) => Err(error),
         }
     }
@@ -145,10 +139,6 @@ impl Turn {
             .ok()
             .and_then(|()| self.position.borrow_and_update().clone());
         position.unwrap_or(Position::Lost)
-    }
-
-    pub(crate) fn has_queue(&self) -> bool {
-        *self.position.borrow() != Some(Position::NoQueue)
     }
 
     /// Leaves sshd to the next login.

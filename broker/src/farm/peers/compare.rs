@@ -8,7 +8,6 @@ use proto::v1::peer_client::PeerClient;
 use proto::v1::{CompareRequest, KnownServer};
 use runtime::milliseconds;
 use tokio::time::{Instant, timeout};
-use tonic::Code;
 use tracing::debug;
 
 use super::notes::{read_admitted, read_notes};
@@ -20,8 +19,6 @@ use crate::farm::view::feed::{FarmEvent, FeedHandle};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerStatus {
     Silent,
-    /// It has a version that does not compare notes.
-    Older,
     WithoutServers,
     /// Like [`Self::Serving`], in a farm that may have only legacy agents.
     ServingWithoutServers,
@@ -51,9 +48,6 @@ pub(super) async fn compare(
     };
     let answer = match timeout(TIMEOUT, client.compare(request)).await {
         Ok(Ok(answer)) => answer.into_inner(),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            return (PeerStatus::Older, Vec::new());
-        }
         failed => {
             debug!(%replica, ?failed, "another broker does not answer");
             return (PeerStatus::Silent, Vec::new());

@@ -183,11 +183,9 @@ pub(in crate::farm) fn read_event(
                 .map(|problem| proto::Problem::from_server(problem, node.as_str()))
                 .collect()
         }),
-        clock_difference: match event.time {
-            // An older agent does not tell it.
-            0 => 0,
-            time => time.abs_diff(milliseconds(Clock::system().since_epoch())),
-        },
+        clock_difference: event
+            .time
+            .abs_diff(milliseconds(Clock::system().since_epoch())),
         kind,
         changes,
         failed_starts,

@@ -16,7 +16,7 @@ use proto::{Secret, Text, text};
 use tokio::time::timeout;
 
 use super::language::Language;
-use super::modules::{join_modules, module};
+use super::modules::join_modules;
 use super::socket::{BrowserSocket, OtherSession, ServerMessage};
 use crate::auth::{Credentials, Person, WhyDenied};
 use crate::config::{Branding, LoginMethods};
@@ -68,16 +68,10 @@ pub(in crate::web) fn credentials_of(form: &[u8]) -> Credentials {
 /// Returns the routes of the scripts, below `folder`.
 pub(in crate::web) fn login_scripts<S: Clone + Send + Sync + 'static>(folder: &str) -> Router<S> {
     let script = |text| get(([(header::CONTENT_TYPE, "text/javascript")], text));
-    Router::new()
-        .route(
-            &format!("{folder}/login.js"),
-            script(join_modules("login.js")),
-        )
-        .route(
-            &format!("{folder}/prompts.js"),
-            // For the script of a broker with version 0.4.0.
-            script(module("prompts.js").unwrap_or_default().to_owned()),
-        )
+    Router::new().route(
+        &format!("{folder}/login.js"),
+        script(join_modules("login.js")),
+    )
 }
 
 /// Opens the WebSocket of a login. `log_in` returns its first AUTHID. `refused` is the text for a wrong password.

@@ -41,7 +41,7 @@ const MODULES: &[(&str, &str)] = modules![
 ];
 
 /// Finds a module by the last part of a path.
-pub(in crate::web) fn module(path: &str) -> Option<&'static str> {
+fn module(path: &str) -> Option<&'static str> {
     let found = MODULES
         .iter()
         .find(|(known, _)| name_of(known) == name_of(path));

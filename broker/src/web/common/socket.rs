@@ -62,7 +62,6 @@ pub(in crate::web) enum ServerMessage<'a> {
     Shown {
         server: &'a str,
         session: &'a str,
-        /// Without frames, the stream is plain VNC.
         has_frames: bool,
     },
     /// The session will be suspended or ended. An empty text withdraws the warning.
@@ -78,7 +77,6 @@ pub(in crate::web) enum ServerMessage<'a> {
         text: &'a str,
         may_pass: bool,
         next: NextAction,
-        /// For pages of version 0.2.0, which do not know `next`.
         needs_login: bool,
         /// The session has ended, and the login with it.
         #[serde(skip_serializing_if = "std::ops::Not::not")]

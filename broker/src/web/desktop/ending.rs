@@ -92,7 +92,6 @@ pub(super) enum Observation {
 /// What the server has seen of a session's windows.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Startup {
-    /// Servers of version 0.3.0 never report anything.
     Unknown,
     HasShownWindow,
     /// See [`Report::NoWindow`].
@@ -315,7 +314,7 @@ impl EndReason {
             text,
             may_pass: self.may_pass(),
             next,
-            needs_login: next == NextAction::Login,
+            needs_login: crate::previous_release::needs_login(next == NextAction::Login),
             has_logged_out: matches!(self, Self::QuitAndLoggedOut),
             stuck: failure.and_then(|failure| failure.stuck()),
             others: match self {

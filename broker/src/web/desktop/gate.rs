@@ -46,7 +46,7 @@ pub struct DesktopRequest {
     pub size: Size,
     pub keyboard: Keyboard,
     pub locales: Locales,
-    pub tab: Option<Tab>,
+    pub tab: Tab,
 }
 
 /// The result of a login at which sshd may ask the user.

@@ -135,12 +135,8 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             screen.suspend().await;
             return Err(NoDesktop::LoggedOut.into());
         };
-        let (session, has_frames) = shown?;
-        Ok(Shown {
-            screen,
-            session,
-            has_frames,
-        })
+        let session = shown?;
+        Ok(Shown { screen, session })
     }
 
     async fn reselect(&mut self) -> Result<Selected, EndReason> {
@@ -220,7 +216,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
                     server = node.short(),
                     place = place.to_string()
                 ),
-                Some(Position::Served | Position::NoQueue) => return Ok(turn),
+                Some(Position::Served) => return Ok(turn),
                 Some(Position::Refused(step)) => {
                     return Err(EndReason::on_server(desktop, Symptom::NotTried, Some(step)).into());
                 }
@@ -309,16 +305,8 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
         Ok(Starting { screen, turn })
     }
 
-    /// Starts or resumes the session. Returns it, and whether its stream has frames.
-    async fn show(
-        &mut self,
-        screen: &mut Screen,
-        turn: Turn,
-    ) -> Result<(SessionId, bool), Interruption> {
-        // A server without a queue does not report that a session is in use.
-        if !turn.has_queue() {
-            self.take_over().await?;
-        }
+    /// Starts or resumes the session.
+    async fn show(&mut self, screen: &mut Screen, turn: Turn) -> Result<SessionId, Interruption> {
         let turn = self.confirm(turn)?;
         let sent = screen.request(self.screen_request()).await;
         sent.map_err(|error| self.failure(error))?;
@@ -332,8 +320,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             report = self.next_report(screen).await?;
         }
         match report {
-            Report::Shows(session) => Ok((session, false)),
-            Report::Frames(session) => Ok((session, true)),
+            Report::Frames(session) => Ok(session),
             Report::Taken => Err(EndReason::TakenOver(self.choice.desktop.options.kind).into()),
             Report::Found(sessions) => {
                 let desktop = &self.choice.desktop;
@@ -374,7 +361,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             keyboard: self.request.keyboard.clone(),
             clipboard: options.clipboard,
             client: self.request.client.peer(),
-            known: Some([self.choice.known.as_slice(), &self.found].concat()),
+            known: [self.choice.known.as_slice(), &self.found].concat(),
             tab: self.request.tab,
             has_sound: options.has_sound,
             files: options.files,

@@ -24,7 +24,6 @@ use crate::web::common::{BrowserSocket, Disconnected, ServerMessage};
 pub(super) struct Shown {
     pub(super) screen: Screen,
     pub(super) session: SessionId,
-    pub(super) has_frames: bool,
 }
 
 impl Shown {
@@ -126,7 +125,7 @@ impl Shown {
         let shown = ServerMessage::Shown {
             server: desktop.node.as_str(),
             session: self.session.as_str(),
-            has_frames: self.has_frames,
+            has_frames: crate::previous_release::HAS_FRAMES,
         };
         browser.send(shown).await?;
         let mut input = vec![0; MIN_INPUT_BYTES];

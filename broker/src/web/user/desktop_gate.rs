@@ -33,7 +33,7 @@ impl DesktopGate for PageGate {
         if let Some(login) = restricted_login(self, &credentials) {
             let user = User::logged_in(self, Some(credentials.clone()), request.client);
             let user = Box::pin(user).await?;
-            let reconnects = request.tab.is_some_and(|tab| tab.reconnects);
+            let reconnects = request.tab.reconnects;
             let narrowed = narrow(
                 self,
                 (&user, login),

@@ -1,7 +1,6 @@
 //! The scripts of the desktop page: our modules, and noVNC.
 //!
 //! The page contains our modules. It loads noVNC from a folder whose name changes with it, so that browsers can cache it.
-//! During an update, the page of a broker with version 0.4.0 can also ask this one for our modules.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::LazyLock;
@@ -15,7 +14,7 @@ use tower_http::services::ServeDir;
 
 use super::state::{PageState, UserPage};
 use crate::frontend::https::failure;
-use crate::web::common::{self, join_modules, policy_for_inline_script};
+use crate::web::common::{join_modules, policy_for_inline_script};
 
 pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| join_modules(MAIN));
 pub(super) static POLICY: LazyLock<String> = LazyLock::new(|| policy_for_inline_script(&SCRIPT));
@@ -31,12 +30,6 @@ pub(super) async fn module(State(page): PageState, request: Request) -> Response
         .strip_prefix("scripts/")
         .and_then(|rest| rest.split_once('/'));
     let (wanted, path) = versioned.unwrap_or(("", path));
-    if path == MAIN {
-        return script(&SCRIPT);
-    }
-    if let Some(text) = common::module(path).filter(|_| !path.starts_with("novnc/")) {
-        return script(text);
-    }
     let mut response = novnc(&page, path, request).await;
     let is_found = [StatusCode::OK, StatusCode::NOT_MODIFIED].contains(&response.status());
     // The page may come from a broker with another noVNC.

@@ -67,9 +67,9 @@ fn parse(request: &Request, client: ClientAddress) -> Option<DesktopRequest> {
         size: Size::nearest(field("width").parse().ok()?, field("height").parse().ok()?),
         keyboard: Keyboard::parse(&field("keyboard"))?,
         locales: Locales::from_names(field("locales").split(',')),
-        tab: field("tab").parse().ok().map(|id| Tab {
-            id,
+        tab: Tab {
+            id: field("tab").parse().unwrap_or_default(),
             reconnects: !field("reconnects").is_empty(),
-        }),
+        },
     })
 }

@@ -353,7 +353,7 @@ impl Agent for SimulatedAgent {
         &self,
         _request: Request<v1::ActForOperatorRequest>,
     ) -> Result<Response<v1::ActForOperatorResponse>, Status> {
-        Err(Status::unimplemented("like version 0.3.0"))
+        Err(Status::unimplemented(NOT_SIMULATED))
     }
 
     async fn usage(

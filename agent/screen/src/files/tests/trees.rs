@@ -161,9 +161,9 @@ fn archive_is_written_as_it_is_read_and_fails_if_a_file_shrinks() {
     file.set_len(0).unwrap();
     let (bytes, closed) = site.read_to_end();
     assert!(bytes.len() < 2 << 20, "{}", bytes.len());
-    let expected = "top/huge: The file has changed during the download";
+    let expected = "top/huge: The file has changed during the download.";
     assert!(
-        matches!(&closed, FileReply::Failed { text, .. } if text == expected),
+        matches!(&closed, FileReply::Failed { message } if message.to_string() == expected),
         "{closed:?}"
     );
 }

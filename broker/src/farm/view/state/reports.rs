@@ -60,7 +60,12 @@ impl FarmState {
         }
         next.max_sessions = update.max_sessions;
         next.installs_keys = update.installs_keys;
-        next.browser_sshd = update.browser_sshd;
+        next.browser_sshd = if runtime::is_too_old(&next.member.advert.software) {
+            // The page would misread its messages.
+            Err("its agent is too old; update it".to_owned())
+        } else {
+            update.browser_sshd
+        };
         next.clock_difference = update.clock_difference;
         if let Some(starts) = update.starts {
             next.starts = Arc::new(starts);
