@@ -113,8 +113,9 @@ impl Replica {
             parts: &mut parts,
         };
 
-        let audit = builder.add_audit()?;
-        let (feed, has_peers_for) = builder.add_farm_view(audit.clone());
+        let history = builder.add_history();
+        let audit = builder.add_audit(history.clone())?;
+        let (feed, has_peers_for) = builder.add_farm_view(history, audit.clone());
         let authenticator = builder.add_authenticator(audit, &feed)?;
         let services = builder.add_services(&feed)?;
         let (mut brokers, main) = builder.add_brokers(&authenticator, services)?;

@@ -5,7 +5,6 @@ pub mod agents;
 pub(crate) mod departed;
 pub(crate) mod ended_logins;
 pub mod failed_starts;
-pub mod history;
 pub mod names;
 pub mod network;
 pub mod peers;

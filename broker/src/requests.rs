@@ -45,7 +45,7 @@ pub use scripted::Scripted;
 use select_session::select_session;
 pub use select_session::{Applicant, Cause, Client, NoServer, select_server};
 pub use selected::{GivenKey, NewSession, Selected, SelectedAgent};
-pub use services::FarmServices;
+pub use services::{FarmServices, Searches};
 use shared_account::with_login_as_user;
 pub use wanted_desktop::WantedDesktop;
 

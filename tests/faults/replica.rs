@@ -10,7 +10,6 @@ use broker::checks::sessions;
 use broker::config::Config;
 use broker::config::load::Origin;
 use broker::farm::failed_starts;
-use broker::farm::history::History;
 use broker::farm::peers::Peers;
 use broker::farm::peers::service::PeerService;
 use broker::farm::view::feed::Feed;
@@ -23,8 +22,11 @@ use broker::net::ClientAddress;
 use broker::operator_service::problems_in;
 use broker::placement::{CapacityBounds, PlacementKey};
 use broker::requests::{
-    self, Applicant, Cause, FarmServices, NewSession, Selected, WantedDesktop, select_server,
+    self, Applicant, Cause, FarmServices, NewSession, Searches, Selected, WantedDesktop,
+    select_server,
 };
+use broker::telemetry::audit::Audit;
+use broker::telemetry::history::History;
 use broker::telemetry::metrics::RequestMetrics;
 use gossip::{Member, Members};
 use pki::Role;
@@ -72,6 +74,7 @@ impl Replica {
             Arc::new(socket),
             CapacityBounds::default(),
             history,
+            Audit::off(),
         );
         let peers = Peers::new(node(host), handle.clone(), members.clone());
         let starting = {
@@ -110,6 +113,7 @@ impl Replica {
             warm_up: WARM_UP,
             legacy_agents,
             keys: KeyPairsOwner::new(KeyPair::generate_rsa).1,
+            searches: Searches::default(),
             missing_keys: MissingKeys::default(),
             requests: RequestMetrics::default(),
             clock: clock.clone(),

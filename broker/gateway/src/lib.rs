@@ -163,7 +163,7 @@ impl Gateway {
             AuditTarget::Off => AuditTarget::Off,
             AuditTarget::Log | AuditTarget::File(_) => AuditTarget::Log,
         };
-        let (audit, audit_writer) = Audit::new(target, host_name, Clock::system());
+        let (audit, audit_writer) = Audit::new(target, host_name, Clock::system(), None);
         let (attempts, queued_attempts) = attempts::AttemptReports::new();
         let failures = Arc::new(SharedFailures::new(farm.clone()));
         let clients = Arc::new(Clients {

@@ -28,7 +28,6 @@ use crate::config::load::Origin;
 use crate::farm::departed;
 use crate::farm::ended_logins::tell_agents;
 use crate::farm::failed_starts;
-use crate::farm::history::History;
 use crate::farm::network::MeshNetwork;
 use crate::farm::peers::Peers;
 use crate::farm::remembered::RememberedServers;
@@ -46,6 +45,7 @@ use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::requests::FarmServices;
 use crate::telemetry::audit::Audit;
+use crate::telemetry::history::History;
 use crate::telemetry::log::Log;
 use crate::telemetry::metrics::RequestMetrics;
 use crate::web::desktop::DesktopLimits;
@@ -62,10 +62,24 @@ pub(super) struct Builder<'a> {
 }
 
 impl Builder<'_> {
+    /// Adds the keeper of the history.
+    pub(super) fn add_history(&mut self) -> History {
+        let history = History::new(self.clock.clone()).with_max_age(self.config.keep_history);
+        let directory = self.config.mesh.state_directory.clone();
+        let keeping = history.clone().keep(directory, self.parts.stop_token());
+        self.parts.add("history", keeping);
+        history
+    }
+
     /// Adds the writer of the audit log.
-    pub(super) fn add_audit(&mut self) -> Result<Audit> {
+    pub(super) fn add_audit(&mut self, history: History) -> Result<Audit> {
         let target = self.config.audit.clone();
-        let (audit, writer) = Audit::new(target, self.mesh.node.as_str(), self.clock.clone());
+        let (audit, writer) = Audit::new(
+            target,
+            self.mesh.node.as_str(),
+            self.clock.clone(),
+            Some(history),
+        );
         let writing = writer.run(Some(hangups()?), self.parts.stop_token());
         self.parts.add("audit log", writing);
         Ok(audit)
@@ -73,18 +87,18 @@ impl Builder<'_> {
 
     /// Adds the writer of the farm view, which starts with the servers that were known before the restart. Also
     /// returns for how long the other replicas of that time are remembered; None if this one is new in its farm.
-    pub(super) fn add_farm_view(&mut self, audit: Audit) -> (FeedHandle, Option<Duration>) {
+    pub(super) fn add_farm_view(
+        &mut self,
+        history: History,
+        audit: Audit,
+    ) -> (FeedHandle, Option<Duration>) {
         let config = &self.config.mesh;
-        let history = History::new(self.clock.clone()).with_audit(audit);
-        let history = history.with_max_age(self.config.keep_history);
-        let (directory, stop) = (config.state_directory.clone(), self.parts.stop_token());
-        self.parts
-            .add("history", history.clone().keep(directory, stop));
         let (mut farm_view, feed) = Feed::new(
             self.mesh.members.clone(),
             Arc::new(MeshNetwork::new(self.mesh.identity.clone())),
             config.capacity_bounds,
             history,
+            audit,
         );
         let mut has_peers_for = Some(Duration::ZERO);
         // A host that has left its farm must treat the servers there like hosts without agents.
@@ -195,6 +209,7 @@ impl Builder<'_> {
             },
             legacy_agents,
             keys,
+            searches: Searches::default(),
             missing_keys: MissingKeys::default(),
             requests: RequestMetrics::default(),
             clock: self.clock.clone(),

@@ -6,7 +6,8 @@ use tracing::{debug, info};
 use super::proof::{Credentials, WhyDenied};
 use crate::config::AuthConfig;
 use crate::net::ClientAddress;
-use crate::telemetry::audit::{Access, Audit, Field, Record};
+use crate::telemetry::audit::{Audit, Field, Record};
+use crate::telemetry::history::Access;
 use crate::telemetry::typed_names;
 
 /// What decided an authentication.

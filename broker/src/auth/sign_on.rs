@@ -15,7 +15,8 @@ use super::pam::PamError;
 use super::proof::{Credentials, Terms};
 use crate::config::AuthConfig;
 use crate::net::ClientAddress;
-use crate::telemetry::audit::{Access, Field, Record};
+use crate::telemetry::audit::{Field, Record};
+use crate::telemetry::history::Access;
 
 impl Authenticator {
     /// Returns where a sign-on begins. The error says why none can.

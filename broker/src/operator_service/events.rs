@@ -117,7 +117,7 @@ impl Events {
     pub(super) fn add(&mut self, replica: &str, answer: EventsResponse) {
         let at_replica = |event| ReplicaEvent {
             replica: replica.to_owned(),
-            event,
+            event: crate::previous_release::with_kind(event),
         };
         self.events
             .extend(answer.events.into_iter().map(at_replica));

@@ -1,6 +1,6 @@
 //! What became of a user's last attempt. It outranks the checks, which can't see every fault.
 
-use proto::operator::Event;
+use proto::operator::{Event, EventKind};
 use proto::{Code, LoginClient, NodeId, SessionState, Step, StepResult, Username};
 
 use super::failed_starts::{self, ServerLogin};
@@ -29,23 +29,24 @@ impl LastAttempt {
     }
 
     fn after(self, event: &Event) -> Self {
-        let is_login = !event.client.is_empty();
+        use EventKind::{Denial, Login, MissedStart, Placement, Refusal, Resume};
         let is_for_desktop = matches!(
             LoginClient::parse(&event.client_kind),
             Some(LoginClient::X2GoClient | LoginClient::Browser)
         );
         let node = event.node.clone();
-        match self {
-            _ if is_login && !is_for_desktop => self,
-            _ if event.is_refusal && node.is_empty() => Self::Refused(event.text.clone()),
-            Self::Refused(_) if is_login => Self::Unknown,
-            _ if event.is_resume => Self::Offered(node, event.time / 1000),
-            _ if event.is_placement => Self::Placed(node),
+        match (event.kind(), &self) {
+            (Denial, _) if is_for_desktop => Self::Refused(event.text.clone()),
+            (Login, Self::Refused(_)) if is_for_desktop => Self::Unknown,
+            (Login | Denial, _) => self,
+            (Refusal, _) if node.is_empty() => Self::Refused(event.text.clone()),
+            (Resume, _) => Self::Offered(node, event.time / 1000),
+            (Placement, _) => Self::Placed(node),
             // A missed start is noticed a minute late, when the user may have a desktop on another server.
             _ if self.server().is_some_and(|server| server != node) => self,
-            _ if event.is_refusal => Self::Failed(node, event.text.clone()),
+            (Refusal | MissedStart, _) => Self::Failed(node, event.text.clone()),
             // The session has started after all.
-            Self::Failed(..) => Self::Placed(node),
+            (_, Self::Failed(..)) => Self::Placed(node),
             _ => self,
         }
     }
@@ -127,6 +128,7 @@ impl LastAttempt {
 #[cfg(test)]
 mod tests {
     use super::{Event, LastAttempt};
+    use crate::previous_release::with_kind;
 
     /// Each word is a kind of event, followed by its server or its kind of client.
     fn outcome(words: &str) -> LastAttempt {
@@ -134,7 +136,7 @@ mod tests {
             let (kind, rest) = word.split_once(':').unwrap();
             let is_login = kind.ends_with("login");
             let of_login = |text: &str| if is_login { text } else { "" }.to_owned();
-            Event {
+            with_kind(Event {
                 time: 7000,
                 node: if is_login { "" } else { rest }.to_owned(),
                 client: of_login("192.0.2.1"),
@@ -143,7 +145,7 @@ mod tests {
                 is_placement: matches!(kind, "placed" | "offered"),
                 is_resume: kind == "offered",
                 ..Event::default()
-            }
+            })
         };
         LastAttempt::from_timeline(&Vec::from_iter(words.split_whitespace().map(event)))
     }

@@ -164,9 +164,10 @@ impl Overview {
         if account.is_some() {
             self.feed.history().resolve_names().await;
         }
-        let attempts = self
-            .audit
-            .attempts_of(&wanted.user, account.as_deref(), wanted.limit);
+        let attempts =
+            self.feed
+                .history()
+                .attempts_of(&wanted.user, account.as_deref(), wanted.limit);
         wanted.user = account.unwrap_or(wanted.user);
         EventsResponse {
             events: self.feed.history().find(&wanted),

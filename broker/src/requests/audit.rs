@@ -7,7 +7,8 @@ use super::reply::{Answer, Reply};
 use super::request::{Request, Task};
 use crate::auth::WhyDenied;
 use crate::net::ClientAddress;
-use crate::telemetry::audit::{Access, Audit, Field, Record};
+use crate::telemetry::audit::{Audit, Field, Record};
+use crate::telemetry::history::Access;
 use crate::telemetry::metrics::RequestMetrics;
 
 /// A decision in progress. It writes exactly one record, even if the client disconnects early.

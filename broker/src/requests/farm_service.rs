@@ -16,7 +16,7 @@ use crate::farm::xpra_sessions::xpra_sessions;
 use crate::farm::{authorise, check_started};
 use crate::net::ClientAddress;
 use crate::process::Phase;
-use crate::telemetry::audit::{Access, Attempt};
+use crate::telemetry::history::{Access, Attempt};
 
 /// Answers agents and gateways.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl Farm for FarmService {
         let client: IpAddr = client
             .parse()
             .map_err(|_syntax| Status::invalid_argument("invalid client address"))?;
-        self.broker.authenticator.audit().add_attempt(Attempt {
+        self.broker.services.feed.history().add_attempt(Attempt {
             user: username(&user)?.to_string(),
             client: client.to_canonical(),
             is_behind: false,

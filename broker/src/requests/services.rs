@@ -1,8 +1,11 @@
 //! The services that requests use.
 
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use runtime::Clock;
+use proto::{NodeId, Username};
+use runtime::{Clock, locked};
 
 use crate::autologin::{KeyPairs, MissingKeys};
 use crate::farm::peers::Peers;
@@ -26,6 +29,7 @@ pub struct FarmServices {
     pub legacy_agents: LegacyAgents,
     /// RSA key pairs for clients that send no public key.
     pub keys: KeyPairs,
+    pub searches: Searches,
     /// Recent logins that got no key.
     pub missing_keys: MissingKeys,
     /// Counts requests.
@@ -33,3 +37,24 @@ pub struct FarmServices {
     /// For the deadlines of drains.
     pub clock: Clock,
 }
+
+/// For each user, the server after which the next search for a desktop to view begins. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Searches(Arc<Mutex<HashMap<Username, NodeId>>>);
+
+impl Searches {
+    pub(super) fn position(&self, user: &Username) -> Option<NodeId> {
+        locked(&self.0).get(user).cloned()
+    }
+
+    pub(super) fn advance(&self, user: &Username, node: &NodeId) {
+        let mut positions = locked(&self.0);
+        if positions.len() >= MAX_SEARCHES {
+            positions.clear();
+        }
+        positions.insert(user.clone(), node.clone());
+    }
+}
+
+/// Far more users than view desktops. A forgotten search only begins at the first server again.
+const MAX_SEARCHES: usize = 10_000;

@@ -6,19 +6,17 @@
 //! a full or slow disk never delays clients. Records that do not fit into the queue, or can't be
 //! written to their file, are counted, and the number is logged as soon as writing works again.
 
-mod attempts;
 mod field;
 mod record;
 mod writer;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
-use proto::operator::Event;
-use runtime::{Clock, locked};
+use runtime::Clock;
 use tokio::sync::mpsc;
 
-pub(crate) use attempts::{Access, Attempt, Attempts};
+use super::history::History;
 pub use field::Field;
 pub use record::Record;
 pub(crate) use record::ascii;
@@ -32,7 +30,8 @@ pub struct Audit(Option<Arc<Queue>>);
 struct Queue {
     /// None if the log is off.
     lines: Option<mpsc::Sender<String>>,
-    attempts: Mutex<Attempts>,
+    /// Gets the records that are attempts, even if the log is off.
+    history: Option<History>,
     n_lost: Arc<AtomicU64>,
     replica: String,
     clock: Clock,
@@ -40,12 +39,17 @@ struct Queue {
 
 impl Audit {
     /// Creates a handle for the records of this replica, and the writer task to run.
-    pub fn new(target: AuditTarget, replica: &str, clock: Clock) -> (Self, AuditWriter) {
+    pub fn new(
+        target: AuditTarget,
+        replica: &str,
+        clock: Clock,
+        history: Option<History>,
+    ) -> (Self, AuditWriter) {
         let (lines, queued) = mpsc::channel(MAX_QUEUED);
         let n_lost = Arc::new(AtomicU64::new(0));
         let audit = Self(Some(Arc::new(Queue {
             lines: (!matches!(target, AuditTarget::Off)).then_some(lines),
-            attempts: Mutex::default(),
+            history,
             n_lost: Arc::clone(&n_lost),
             replica: replica.to_owned(),
             clock: clock.clone(),
@@ -66,34 +70,13 @@ impl Audit {
         Self(None)
     }
 
-    /// Returns the last logins and refusals of a user.
-    pub(crate) fn attempts_of(&self, user: &str, account: Option<&str>, limit: u32) -> Vec<Event> {
-        self.0
-            .as_ref()
-            .map(|queue| locked(&queue.attempts).of_user(user, account, limit))
-            .unwrap_or_default()
-    }
-
-    /// Shows an attempt to operators, without a record.
-    pub(crate) fn add_attempt(&self, attempt: Attempt) {
-        if let Some(queue) = &self.0 {
-            locked(&queue.attempts).add(attempt, runtime::milliseconds(queue.clock.since_epoch()));
-        }
-    }
-
-    /// Runs a function with the attempts. Requests wait for it.
-    pub(crate) fn with_attempts<T: Default>(&self, run: impl FnOnce(&mut Attempts) -> T) -> T {
-        let queue = self.0.as_ref();
-        queue
-            .map(|queue| run(&mut locked(&queue.attempts)))
-            .unwrap_or_default()
-    }
-
     /// Queues a record. Never blocks: if the queue is full, the record is lost and counted.
     pub fn take(&self, record: Record) {
         let Some(queue) = &self.0 else { return };
-        if let Some(attempt) = record.attempt() {
-            self.add_attempt(attempt);
+        if let Some(history) = &queue.history
+            && let Some(attempt) = record.attempt()
+        {
+            history.add_attempt(attempt);
         }
         let Some(lines) = &queue.lines else { return };
         let line = record.into_line(&queue.replica, &queue.clock);

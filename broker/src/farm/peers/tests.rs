@@ -19,11 +19,11 @@ use tower::{ServiceBuilder, ServiceExt as _};
 
 use super::service::PeerService;
 use super::{COMPETE_TIMEOUT, PeerStatus, Peers, SILENT_TIMEOUT};
-use crate::farm::history::History;
 use crate::farm::network::{Endpoint, Network, Transport};
 use crate::farm::view::feed::Feed;
 use crate::farm::view::testing::{member, node, user};
 use crate::placement::CapacityBounds;
+use crate::telemetry::history::History;
 
 /// Leads from the broker `from` to the other one.
 #[derive(Debug)]
@@ -93,6 +93,7 @@ fn broker(name: &'static str, other: Option<&str>) -> (Peers, Arc<Link>) {
         Arc::<Link>::clone(&link),
         CapacityBounds::default(),
         history,
+        crate::telemetry::audit::Audit::off(),
     );
     (Peers::new(node(name), feed, members), link)
 }

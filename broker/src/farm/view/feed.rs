@@ -29,9 +29,11 @@ use super::occupancy::Origin;
 use super::response_time::{NEAR, Timing};
 use super::state::FarmState;
 use crate::farm::agents::AgentLink;
-use crate::farm::history::History;
 use crate::farm::network::{Endpoint, Network};
 use crate::placement::CapacityBounds;
+use crate::telemetry::audit::Audit;
+use crate::telemetry::history::History;
+use crate::telemetry::outcomes::Outcomes;
 
 /// Task that keeps the view.
 #[derive(Debug)]
@@ -51,7 +53,7 @@ pub struct Feed {
 /// Handle for requests to read the view and to report events.
 #[derive(Clone, Debug)]
 pub struct FeedHandle {
-    history: History,
+    outcomes: Outcomes,
     network: Arc<dyn Network>,
     relays: watch::Sender<Vec<Endpoint>>,
     view: watch::Receiver<Arc<FarmView>>,
@@ -65,7 +67,11 @@ impl FeedHandle {
 
     /// Recent logins and changes of servers.
     pub fn history(&self) -> &History {
-        &self.history
+        &self.outcomes.history
+    }
+
+    pub(crate) fn outcomes(&self) -> &Outcomes {
+        &self.outcomes
     }
 
     pub(crate) fn network(&self) -> &dyn Network {
@@ -113,20 +119,22 @@ impl FeedHandle {
 
 impl Feed {
     /// Creates the task, with an empty farm, and its handle. `bounds` limit the capacity that servers
-    /// report. Changes of servers are added to `history`.
+    /// report. Changes of servers are added to `history`, and suspended and ended sessions also to `audit`.
     pub fn new(
         members: watch::Receiver<Arc<Members>>,
         network: Arc<dyn Network>,
         bounds: CapacityBounds,
         history: History,
+        audit: Audit,
     ) -> (Self, FeedHandle) {
         let (sender, events) = mpsc::channel(MAX_EVENTS);
-        let state = FarmState::new(Instant::now(), bounds, history.clone());
+        let outcomes = Outcomes::new(history, audit);
+        let state = FarmState::new(Instant::now(), bounds, outcomes.clone());
         // Not `FarmView::default()`, which lacks the start time of this broker.
         let (published, view) = watch::channel(Arc::new(state.view().clone()));
         let (set_relays, relays) = watch::channel(Vec::new());
         let handle = FeedHandle {
-            history,
+            outcomes,
             network: Arc::clone(&network),
             relays: set_relays,
             view,
@@ -364,6 +372,7 @@ mod tests {
                 Arc::new(OnlyProbes),
                 CapacityBounds::default(),
                 history,
+                super::Audit::off(),
             );
             let s1 = || Arc::clone(handle.view().node(&node("s1")).unwrap());
             let test = async {

@@ -22,9 +22,10 @@ use super::occupancy::Occupancy;
 use super::reachability::{Event, Gossip, Reachability, Route};
 use super::{FarmView, NodeView, RefusedUsers, ResponseTime, RevokedServers, Waiting};
 use crate::farm::agents::AgentLink;
-use crate::farm::history::History;
 use crate::farm::names::HostIndex;
 use crate::placement::{CapacityBounds, Estimates};
+use crate::telemetry::history::History;
+use crate::telemetry::outcomes::Outcomes;
 use record::{Arrival, NodeRecord};
 
 mod notices;
@@ -44,10 +45,11 @@ pub(super) struct FarmState {
     /// Whether the index of host names is outdated.
     names_changed: bool,
     history: History,
+    outcomes: Outcomes,
 }
 
 impl FarmState {
-    pub(super) fn new(now: Instant, bounds: CapacityBounds, history: History) -> Self {
+    pub(super) fn new(now: Instant, bounds: CapacityBounds, outcomes: Outcomes) -> Self {
         Self {
             view: FarmView {
                 started: Some(now),
@@ -57,7 +59,8 @@ impl FarmState {
             nodes: HashMap::new(),
             restored: Vec::new(),
             names_changed: false,
-            history,
+            history: outcomes.history.clone(),
+            outcomes,
         }
     }
 

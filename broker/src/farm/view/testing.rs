@@ -23,10 +23,12 @@ use super::reachability::RECONNECT_TIMEOUT;
 use super::state::FarmState;
 use super::{FarmView, State};
 use crate::farm::agents::AgentLink;
-use crate::farm::history::History;
 use crate::farm::network::{Endpoint, Network, Transport};
 use crate::net::probe::is_open;
 use crate::placement::CapacityBounds;
+use crate::telemetry::audit::Audit;
+use crate::telemetry::history::History;
+use crate::telemetry::outcomes::Outcomes;
 
 /// A network without other members.
 #[derive(Debug)]
@@ -211,8 +213,15 @@ pub(crate) fn view_with(servers: Vec<TestServer>, now: Instant) -> FarmView {
 
 /// Returns the state of a broker that has just started.
 pub(super) fn empty_farm(now: Instant) -> FarmState {
-    let history = History::new(Clock::system());
-    FarmState::new(now, CapacityBounds::default(), history)
+    FarmState::new(
+        now,
+        CapacityBounds::default(),
+        outcomes_in(&History::new(Clock::system())),
+    )
+}
+
+pub(super) fn outcomes_in(history: &History) -> Outcomes {
+    Outcomes::new(history.clone(), Audit::off())
 }
 
 /// Returns the view after the gossip had each of these states, one after the other. The servers in

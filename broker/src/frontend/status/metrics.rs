@@ -40,7 +40,7 @@ impl StatusSources {
             &self.requests,
             OwnState {
                 ca_outage: CaOutage::read(&self.identity),
-                session_crashes: farm.feed.history().crashes(),
+                session_crashes: farm.feed.outcomes().crashes.clone(),
                 gossip_percent: farm.members().list_percent(),
                 has_old_settings: self
                     .settings

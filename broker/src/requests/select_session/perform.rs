@@ -98,7 +98,7 @@ impl<'a> Performer<'_, 'a> {
             Effect::CountSecondDesktop => requests.second_desktop(),
             Effect::PlaceOnLegacy(server) => legacy_agents::record_placement(legacy_agents, server),
             Effect::LegacyTakeOver(node, notice) => {
-                feed.history().legacy_session_changed(node, &notice);
+                feed.outcomes().add_own(node, &notice);
             }
         }
     }

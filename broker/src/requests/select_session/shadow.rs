@@ -19,7 +19,6 @@ use tracing::{info, warn};
 use super::action::NoServer;
 use super::without_agent::{hand_out_host, trusted};
 use crate::farm::agents::AskError;
-use crate::farm::history::History;
 use crate::farm::view::FarmView;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
 use crate::requests::selected::{Selected, SelectedAgent};
@@ -36,7 +35,7 @@ pub(super) async fn select_shadow(
     let history = services.feed.history();
     let found = match mode {
         AgentQueryMode::Mesh if profile.hosts.len() > 1 => {
-            host_with_desktop(&view, profile, user, proof, history).await
+            host_with_desktop(&view, profile, user, proof, services).await
         }
         // The other modes would have to start a program on each server through SSH.
         AgentQueryMode::Mesh
@@ -48,6 +47,7 @@ pub(super) async fn select_shadow(
     let mut selected = hand_out_host(profile, host)?;
     if let Some(node) = found.and_then(|host| view.hosts().resolve(host)) {
         info!(%user, profile = %profile.id, host = node.as_str(), "found a desktop to view");
+        services.searches.advance(user, node);
         history.viewing(user, node);
     } else {
         let server = &selected.server.host;
@@ -65,7 +65,7 @@ async fn host_with_desktop<'p>(
     profile: &'p SessionProfile,
     user: &Username,
     proof: Option<&LoginProof>,
-    history: &History,
+    services: &FarmServices,
 ) -> Option<&'p ProfileHost> {
     let all = view.servers_of(profile);
     // Servers that are down or timed out recently would only delay the user.
@@ -73,10 +73,10 @@ async fn host_with_desktop<'p>(
         .filter_map(|position| all.at(position))
         .filter(|(_, node)| node.reachability.is_responsive())
         .collect();
-    let last = history.last_viewed(user);
+    let last = services.searches.position(user);
     let last = servers
         .iter()
-        .position(|(_, node)| Some(node.node.as_str()) == last.as_deref());
+        .position(|(_, node)| Some(&node.node) == last.as_ref());
     servers.rotate_left(last.map_or(0, |position| position + 1));
     let calls = TaskTracker::new();
     let until = Instant::now() + SEARCH_TIME;
@@ -98,7 +98,9 @@ async fn host_with_desktop<'p>(
             None => {}
         }
         if batches.peek().is_some() && until <= Instant::now() {
-            history.searched_up_to(user, &batch.last()?.1.node);
+            let last = &batch.last()?.1.node;
+            services.searches.advance(user, last);
+            services.feed.history().searched_up_to(user, last);
             break;
         }
     }

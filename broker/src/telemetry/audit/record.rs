@@ -8,9 +8,9 @@ use time::OffsetDateTime;
 use time::format_description::FormatItem;
 use time::macros::format_description;
 
-use super::attempts::{Access, Attempt};
 use super::field::Field;
 use crate::net::ClientAddress;
+use crate::telemetry::history::{Access, Attempt};
 use crate::telemetry::typed_names;
 
 /// An audit record under construction.

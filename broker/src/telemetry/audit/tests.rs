@@ -16,7 +16,7 @@ const DESK: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 77, 0, 20));
 
 fn audit(target: AuditTarget) -> (Audit, AuditWriter) {
     let farm = Farm::new("office");
-    Audit::new(target, "broker1", farm.clock)
+    Audit::new(target, "broker1", farm.clock, None)
 }
 
 fn record(user: &str) -> Record {

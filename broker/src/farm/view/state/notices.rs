@@ -48,7 +48,7 @@ impl FarmState {
             let is_new = !known.contains_key(&notice.id)
                 && (!update.kind.is_snapshot() || notice.time >= reported_since.as_secs());
             if is_new && notice.is_outcome() && self.record(&server.node).claim_ended_session(now) {
-                self.history.session_changed(&server.node, &notice);
+                self.outcomes.add_reported(&server.node, &notice);
             }
             if notices.len() < MAX_NOTICES || notices.contains_key(&notice.id) {
                 notices.insert(notice.id, notice);
@@ -67,7 +67,7 @@ impl FarmState {
             if let Some(session) = sessions.find(|session| session.id == *id) {
                 let time = self.history.now().as_secs();
                 let notice = Notice::new(session, Kind::Ended, Cause::Limit, time);
-                self.history.session_changed(&server.node, &notice);
+                self.outcomes.add_reported(&server.node, &notice);
             }
         }
     }

@@ -15,7 +15,6 @@ use tokio::time::Instant;
 
 use super::record::PLACED_FOR;
 use super::{FarmState, NodeView};
-use crate::farm::history::History;
 use crate::farm::view::STILL_COUNTED;
 use crate::farm::view::event::{Changes, RememberedServer, UpdateKind, WatchUpdate};
 use crate::farm::view::occupancy::MAX_ENTRIES;
@@ -23,6 +22,7 @@ use crate::farm::view::reachability::{FAILURE_KEPT, RECONNECT_TIMEOUT, STREAM_CH
 use crate::farm::view::testing::{empty_farm, member, node, session, snapshot, state, user};
 use crate::placement::CapacityBounds;
 use crate::profiles::{ProfileHost, SessionProfiles};
+use crate::telemetry::history::History;
 
 /// An update of s1, which has seven sessions.
 fn update(version: u64, changes: Changes) -> WatchUpdate {

@@ -16,7 +16,6 @@ use crate::auth::Authenticator;
 use crate::auth::testing::Farm;
 use crate::autologin::{KeyPair, KeyPairsOwner, MissingKeys};
 use crate::config::load::Origin;
-use crate::farm::history::History;
 use crate::farm::peers::Peers;
 use crate::farm::view::feed::Feed;
 use crate::farm::view::testing::{OnlyProbes, node};
@@ -30,6 +29,7 @@ use crate::profiles::SessionProfiles;
 use crate::requests::access::Directory;
 use crate::requests::{Broker, FarmServices};
 use crate::telemetry::audit::Audit;
+use crate::telemetry::history::History;
 use crate::telemetry::metrics::RequestMetrics;
 
 pub(super) struct FrontendSite {
@@ -76,6 +76,7 @@ impl FrontendSite {
             Arc::new(OnlyProbes),
             CapacityBounds::default(),
             History::new(runtime::Clock::system()),
+            Audit::off(),
         );
         let services = FarmServices {
             peers: Peers::new(node("broker"), feed.clone(), members),
@@ -84,6 +85,7 @@ impl FrontendSite {
             warm_up: Duration::from_secs(10),
             legacy_agents: LegacyAgents::new("/nonexistent/sockets".into()),
             keys: KeyPairsOwner::new(KeyPair::generate_rsa).1,
+            searches: crate::requests::Searches::default(),
             missing_keys: MissingKeys::default(),
             requests: RequestMetrics::default(),
             clock: farm.clock.clone(),

@@ -1,6 +1,7 @@
 //! Bounds on what a server reports.
 
 use super::*;
+use crate::farm::view::testing::outcomes_in;
 
 #[test]
 fn reported_capacity_is_bounded() {
@@ -9,7 +10,7 @@ fn reported_capacity_is_bounded() {
         ..CapacityBounds::default()
     };
     let now = Instant::now();
-    let mut farm = FarmState::new(now, bounds, History::new(Clock::system()));
+    let mut farm = FarmState::new(now, bounds, outcomes_in(&History::new(Clock::system())));
     let cores = |farm: &FarmState| s1(farm).state.load.map(|load| load.cores);
     gossip(&mut farm, true, now);
     farm.watched(&node("s1"), snapshot(1, 2, vec![]), now);
@@ -22,7 +23,7 @@ fn reported_capacity_is_bounded() {
 fn server_can_not_fill_the_history() {
     let now = Instant::now();
     let history = History::new(Clock::system());
-    let mut farm = FarmState::new(now, CapacityBounds::default(), history.clone());
+    let mut farm = FarmState::new(now, CapacityBounds::default(), outcomes_in(&history));
     gossip(&mut farm, true, now);
     for version in 1..200 {
         let mut update = update(version, Changes::default());
@@ -39,7 +40,7 @@ fn server_can_not_fill_the_history() {
 fn server_can_not_fill_the_history_with_ended_sessions() {
     let now = Instant::now();
     let history = History::new(Clock::system());
-    let mut farm = FarmState::new(now, CapacityBounds::default(), history.clone());
+    let mut farm = FarmState::new(now, CapacityBounds::default(), outcomes_in(&history));
     gossip(&mut farm, true, now);
     let sessions: Vec<_> = (0..1200)
         .map(|n| session("alice", &format!("alice-{n}")))

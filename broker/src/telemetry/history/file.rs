@@ -14,8 +14,7 @@ use runtime::{chain_text, locked, milliseconds};
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
-use super::{Happening, History};
-use crate::telemetry::audit::{Attempt, Attempts};
+use super::{Attempt, Happening, History, Lists};
 use crate::telemetry::recent::{Scope, Stored};
 
 #[derive(Serialize, Deserialize)]
@@ -90,31 +89,30 @@ impl HistoryFile {
 
     /// Requests have added entries since the start, and wait only for the last step.
     fn restore(&self, mut lines: Vec<Line>) {
-        let History { entries, audit, .. } = &self.history;
-        let mut events = locked(entries).empty_like();
-        let mut attempts = audit.with_attempts(|own| Attempts {
-            logins: own.logins.empty_like(),
-            refusals: own.refusals.empty_like(),
-        });
         // If the clock was ahead then, all new events would get such a time, too.
-        let first_new = locked(entries).iter().next().map(|entry| entry.time);
+        let first_new = locked(&self.history.lists)
+            .events
+            .iter()
+            .next()
+            .map(|entry| entry.time);
         let end = first_new.unwrap_or(milliseconds(self.history.now()).saturating_add(1));
         lines.retain(|line| (self.oldest_time()..end).contains(&line.time()));
+        let mut stored = Lists::default();
         for line in lines {
             match line {
-                Line::Event(event) => events.push_stored(event),
-                Line::Attempt(attempt) => attempts.add_stored(attempt),
+                Line::Event(event) => stored.events.push_stored(event),
+                Line::Attempt(attempt) => stored.add_stored_attempt(attempt),
             }
         }
-        let ids = HashSet::<String>::from_iter(events.iter().filter_map(|it| it.item.id.clone()));
-        let mut entries = locked(entries);
-        entries.retain(|entry| entry.item.id.as_ref().is_none_or(|id| !ids.contains(id)));
-        entries.prepend(events);
-        drop(entries);
-        audit.with_attempts(|own| {
-            own.logins.prepend(attempts.logins);
-            own.refusals.prepend(attempts.refusals);
-        });
+        let ids =
+            HashSet::<String>::from_iter(stored.events.iter().filter_map(|it| it.item.id.clone()));
+        let mut lists = locked(&self.history.lists);
+        lists
+            .events
+            .retain(|entry| entry.item.id.as_ref().is_none_or(|id| !ids.contains(id)));
+        lists.events.prepend(stored.events);
+        lists.logins.prepend(stored.logins);
+        lists.refusals.prepend(stored.refusals);
     }
 
     /// A failure costs only what the file then lacks, until a later call succeeds.
@@ -157,11 +155,11 @@ impl HistoryFile {
     /// Also drops the entries that are too old.
     fn rewrite(&self, now: Duration) -> Result<State, FileError> {
         let oldest = self.oldest_time();
-        locked(&self.history.entries).retain(|entry| entry.time >= oldest);
-        self.history.audit.with_attempts(|attempts| {
-            attempts.logins.retain(|entry| entry.time >= oldest);
-            attempts.refusals.retain(|entry| entry.time >= oldest);
-        });
+        let mut lists = locked(&self.history.lists);
+        lists.events.retain(|entry| entry.time >= oldest);
+        lists.logins.retain(|entry| entry.time >= oldest);
+        lists.refusals.retain(|entry| entry.time >= oldest);
+        drop(lists);
         // The name is fixed, so that a crash leaves no personal data that nothing would delete.
         let new = self.path.with_extension(UNFINISHED);
         let write = || {
@@ -184,10 +182,13 @@ impl HistoryFile {
     }
 
     fn text(&self, scope: Scope) -> Vec<u8> {
-        let events = locked(&self.history.entries).take_storable(scope);
-        let attempts = self.history.audit.with_attempts(|attempts| {
-            [&mut attempts.logins, &mut attempts.refusals].map(|list| list.take_storable(scope))
-        });
+        let mut lists = locked(&self.history.lists);
+        let events = lists.events.take_storable(scope);
+        let attempts = [
+            lists.logins.take_storable(scope),
+            lists.refusals.take_storable(scope),
+        ];
+        drop(lists);
         let attempts = attempts.into_iter().flatten().map(Line::Attempt);
         let mut text = Vec::new();
         for line in events.into_iter().map(Line::Event).chain(attempts) {

@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
-use proto::operator::Event;
+use proto::operator::{Event, EventKind};
 use proto::{LoginClient, has_normal_form, normal_form};
 use serde::{Deserialize, Serialize};
 
+use super::{Lists, event_of};
 use crate::net::{ClientAddress, site_of};
 use crate::telemetry::recent::{Entry, Item, Recent, Stored, ranked_by_site};
 
@@ -49,31 +50,15 @@ impl Item for Attempt {
     }
 }
 
-/// Each kind has its own limit, so guessing displaces no login.
-#[derive(Debug)]
-pub(crate) struct Attempts {
-    pub(crate) logins: Recent<Attempt>,
-    pub(crate) refusals: Recent<Attempt>,
-}
-
-impl Default for Attempts {
-    fn default() -> Self {
-        Self {
-            logins: Recent::new(MAX_LOGIN_BYTES),
-            refusals: Recent::new(MAX_REFUSAL_BYTES),
-        }
-    }
-}
-
-impl Attempts {
-    pub(super) fn add(&mut self, attempt: Attempt, time: u64) {
+impl Lists {
+    pub(super) fn add_attempt(&mut self, attempt: Attempt, time: u64) {
         // It has no account, so nobody could ask for it.
         if !attempt.user.is_empty() {
             self.list_for(&attempt, time).push(attempt, time);
         }
     }
 
-    pub(crate) fn add_stored(&mut self, stored: Stored<Attempt>) {
+    pub(super) fn add_stored_attempt(&mut self, stored: Stored<Attempt>) {
         self.list_for(&stored.item, stored.time).push_stored(stored);
     }
 
@@ -93,7 +78,7 @@ impl Attempts {
     }
 
     /// Returns the last ones of each kind. A name that has neither an account nor a login has none: it is often a password.
-    pub(super) fn of_user(&self, user: &str, account: Option<&str>, limit: u32) -> Vec<Event> {
+    pub(super) fn attempts_of(&self, user: &str, account: Option<&str>, limit: u32) -> Vec<Event> {
         let limit = match limit {
             // Not set.
             0 => MAX_SHOWN,
@@ -150,8 +135,12 @@ impl Attempt {
             Some(LoginClient::Xpra) => " with xpra",
             _ => "",
         };
+        let kind = if *access == Access::LoggedIn {
+            EventKind::Login
+        } else {
+            EventKind::Denial
+        };
         Event {
-            time,
             user: user.clone(),
             text: match access {
                 Access::LoggedIn => format!("logged in from {client}{with}"),
@@ -168,22 +157,18 @@ impl Attempt {
             }
             .to_owned(),
             is_over_ssh: *client_kind == Some(LoginClient::Ssh),
-            is_refusal: *access != Access::LoggedIn,
-            ..Event::default()
+            ..event_of(kind, time)
         }
     }
 }
 
-/// About 18,000 logins, and 10,000 refusals.
-const MAX_LOGIN_BYTES: usize = 4 << 20;
-const MAX_REFUSAL_BYTES: usize = 3 << 20;
 const MAX_SHOWN: usize = 1000;
 const MAX_COMPARED: usize = 100;
 const REPETITION_MS: u64 = 60_000;
 
 #[cfg(test)]
 mod tests {
-    use super::{Access, Attempt, Attempts, REPETITION_MS};
+    use super::{Access, Attempt, Lists, REPETITION_MS};
 
     const FLOOD: usize = 30_000;
 
@@ -199,8 +184,8 @@ mod tests {
 
     #[test]
     fn guessing_displaces_no_login() {
-        let mut all = Attempts::default();
-        all.add(
+        let mut all = Lists::default();
+        all.add_attempt(
             Attempt {
                 access: Access::LoggedIn,
                 ..refusal("Ann", "::1")
@@ -209,16 +194,16 @@ mod tests {
         );
         let guessed = (0..FLOOD).rev().map(|number| format!("u{number}"));
         for user in guessed.chain(["ann"; 3].map(str::to_owned)) {
-            all.add(refusal(&user, "::1"), 0);
+            all.add_attempt(refusal(&user, "::1"), 0);
         }
         let texts = Vec::from_iter(
-            all.of_user("ann", None, 20)
+            all.attempts_of("ann", None, 20)
                 .into_iter()
                 .map(|event| event.text),
         );
         assert_eq!(texts, ["logged in from ::1", "was refused from ::1: wrong"]);
         assert_eq!(
-            [None, Some("u9")].map(|account| all.of_user("u9", account, 20).len()),
+            [None, Some("u9")].map(|account| all.attempts_of("u9", account, 20).len()),
             [0, 1]
         );
         assert!(all.refusals.iter().len() < FLOOD / 2);
@@ -226,15 +211,15 @@ mod tests {
 
     #[test]
     fn refusal_under_another_name_is_found_after_a_flood_from_one_site() {
-        let mut all = Attempts::default();
-        all.add(refusal("a.meier@corp", "192.0.2.1"), 0);
+        let mut all = Lists::default();
+        all.add_attempt(refusal("a.meier@corp", "192.0.2.1"), 0);
         for number in 0..FLOOD as u64 {
             let user = if number % 2 == 0 {
                 "anna"
             } else {
                 &format!("u{number}")
             };
-            all.add(
+            all.add_attempt(
                 refusal(user, &format!("2001:db8:0:{number:x}::1")),
                 number * REPETITION_MS,
             );
@@ -242,32 +227,35 @@ mod tests {
         let typed = all.refusals.unresolved(2).pop().unwrap();
         all.refusals
             .resolve(&[(typed, Some("anna".to_owned()))].into());
-        let last = all.of_user("CORP\\anna", Some("anna"), 20).pop().unwrap();
+        let last = all
+            .attempts_of("CORP\\anna", Some("anna"), 20)
+            .pop()
+            .unwrap();
         assert_eq!([last.user, last.client], ["a.meier@corp", "192.0.2.1"]);
     }
 
     #[test]
     fn earlier_refusals_are_found_with_a_larger_limit() {
-        let mut all = Attempts::default();
+        let mut all = Lists::default();
         for number in 0..30 {
-            all.add(refusal("ann", "::1"), number * REPETITION_MS);
+            all.add_attempt(refusal("ann", "::1"), number * REPETITION_MS);
         }
-        let found = [20, 1000, 0].map(|limit| all.of_user("ann", Some("ann"), limit).len());
+        let found = [20, 1000, 0].map(|limit| all.attempts_of("ann", Some("ann"), limit).len());
         assert_eq!(found, [5, 30, 30]);
     }
 
     #[test]
     fn flood_with_one_name_among_many_leaves_the_refusals_of_that_user() {
-        let mut all = Attempts::default();
+        let mut all = Lists::default();
         for number in 0..3 {
-            all.add(refusal("anna", "192.0.2.1"), number * REPETITION_MS);
+            all.add_attempt(refusal("anna", "192.0.2.1"), number * REPETITION_MS);
         }
         for number in 3..FLOOD as u64 {
             let other = format!("u{number}");
             let user = if number % 10 == 0 { "anna" } else { &other };
-            all.add(refusal(user, "192.0.2.66"), number * REPETITION_MS);
+            all.add_attempt(refusal(user, "192.0.2.66"), number * REPETITION_MS);
         }
-        let found = all.of_user("anna", Some("anna"), 20);
+        let found = all.attempts_of("anna", Some("anna"), 20);
         assert_eq!(
             found.iter().filter(|it| it.client == "192.0.2.1").count(),
             3

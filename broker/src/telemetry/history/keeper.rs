@@ -40,13 +40,14 @@ impl History {
     pub(crate) async fn resolve_names(&self) {
         // A cache of its own, so that guessed names take nothing from logins.
         static ACCOUNTS: LazyLock<Accounts> = LazyLock::new(Accounts::from_system);
-        let [refused, mut admitted] = self.audit.with_attempts(|attempts| {
-            let refused = attempts.refusals.unresolved(MAX_REFUSED_NAMES);
-            [refused, attempts.logins.unresolved(MAX_NAMES)]
-        });
-        if !self.max_age.is_zero() {
-            admitted.extend(locked(&self.entries).unresolved(MAX_NAMES));
-        }
+        let (refused, admitted) = {
+            let lists = locked(&self.lists);
+            let mut admitted = lists.logins.unresolved(MAX_NAMES);
+            if !self.max_age.is_zero() {
+                admitted.extend(lists.events.unresolved(MAX_NAMES));
+            }
+            (lists.refusals.unresolved(MAX_REFUSED_NAMES), admitted)
+        };
         let look_up = async |names: Vec<String>| {
             let mut accounts = HashMap::new();
             let lookups = async {
@@ -69,11 +70,10 @@ impl History {
         if accounts.is_empty() {
             return;
         }
-        locked(&self.entries).resolve(accounts);
-        self.audit.with_attempts(|attempts| {
-            attempts.logins.resolve(accounts);
-            attempts.refusals.resolve(accounts);
-        });
+        let mut lists = locked(&self.lists);
+        lists.events.resolve(accounts);
+        lists.logins.resolve(accounts);
+        lists.refusals.resolve(accounts);
     }
 }
 

@@ -4,24 +4,23 @@ use std::time::Duration;
 
 use proto::LoginClient;
 use proto::notice::{Cause, Kind, Notice};
-use proto::operator::EventsRequest;
+use proto::operator::{EventKind, EventsRequest};
 use runtime::{Clock, DAY, UnixTime};
 
 use super::{History, HistoryFile, MAX_APPENDED, MAX_WRITTEN};
 use crate::farm::view::testing::{node, session, user};
-use crate::telemetry::audit::{Access, Attempt, Audit, AuditTarget};
+use crate::telemetry::history::{Access, Attempt};
 
 const START: Duration = Duration::from_secs(1_800_000_000);
 
 /// A broker that starts this many days after [`START`].
 fn broker(days: u32) -> History {
     let clock = Clock::manual(UnixTime::since_unix_epoch(START + DAY * days)).0;
-    let (audit, _writer) = Audit::new(AuditTarget::Off, "b1", clock.clone());
-    History::new(clock).with_audit(audit).with_max_age(DAY * 7)
+    History::new(clock).with_max_age(DAY * 7)
 }
 
 fn attempt(history: &History, name: &str, client: u32, access: Access) {
-    history.audit.add_attempt(Attempt {
+    history.add_attempt(Attempt {
         is_behind: false,
         user: name.to_owned(),
         client: std::net::Ipv4Addr::from(client).into(),
@@ -37,7 +36,7 @@ fn refused() -> Access {
 fn crash(history: &History) {
     let lost = session("ann", "ann-50");
     let notice = Notice::new(&lost, Kind::Ended, Cause::Crash, START.as_secs());
-    history.session_changed(&node("s1"), &notice);
+    history.session_changed(&node("s1"), &notice, EventKind::Shared);
 }
 
 /// Only ann has an account.
@@ -67,7 +66,7 @@ fn friday(folder: &Path) -> History {
 fn shown(history: &History) -> Vec<proto::operator::Event> {
     let mut events = history.find(&EventsRequest::default());
     events.retain(|event| event.user != "s3cret");
-    events.extend(history.audit.attempts_of("ann", Some("ann"), 20));
+    events.extend(history.attempts_of("ann", Some("ann"), 20));
     events
 }
 
@@ -174,10 +173,6 @@ fn flood_stays_within_the_bound_and_displaces_nobody_else() {
         user: "ann".to_owned(),
         ..EventsRequest::default()
     };
-    let found = [
-        next.find(&of_ann),
-        next.audit.attempts_of("ann", Some("ann"), 20),
-    ]
-    .concat();
+    let found = [next.find(&of_ann), next.attempts_of("ann", Some("ann"), 20)].concat();
     assert_eq!(found, expected[1..]);
 }

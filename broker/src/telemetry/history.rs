@@ -1,5 +1,6 @@
-//! Recent logins and changes of servers, for operators. They are only a cache: no decision depends on what a restart loses.
+//! Recent logins, placements and changes of servers, for operators. They are only a cache: no decision depends on them.
 
+mod attempts;
 mod file;
 mod keeper;
 
@@ -7,26 +8,42 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use prometheus_client::metrics::counter::Counter;
-use proto::notice::{Cause, Kind, Notice};
-use proto::operator::{Event, EventsRequest};
+use proto::notice::{Kind, Notice};
+use proto::operator::{Event, EventKind, EventsRequest};
 use proto::{NodeId, Username};
 use runtime::{Clock, UnixTime, locked, rfc3339};
 use serde::{Deserialize, Serialize};
 
 use crate::access::names::{has_normal_form, normal_form};
-use crate::telemetry::audit::{Audit, Field, Record};
+use crate::previous_release;
 use crate::telemetry::recent::{Entry, Item, Recent};
+pub(crate) use attempts::{Access, Attempt};
 
 /// Handle of the history. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct History {
     clock: Clock,
-    audit: Audit,
-    entries: Arc<Mutex<Recent<Happening>>>,
+    lists: Arc<Mutex<Lists>>,
     /// Zero if nothing is stored.
     max_age: Duration,
-    crashes: Counter,
+}
+
+/// Each list has its own limit, so guessed passwords displace no login, and logins no placement.
+#[derive(Debug)]
+struct Lists {
+    events: Recent<Happening>,
+    logins: Recent<Attempt>,
+    refusals: Recent<Attempt>,
+}
+
+impl Default for Lists {
+    fn default() -> Self {
+        Self {
+            events: Recent::new(MAX_EVENT_BYTES),
+            logins: Recent::new(MAX_LOGIN_BYTES),
+            refusals: Recent::new(MAX_REFUSAL_BYTES),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,7 +51,7 @@ struct Happening {
     user: String,
     node: String,
     text: String,
-    kind: EntryKind,
+    kind: EventKind,
     /// Of a notice, which an agent reports again to a broker that has just started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     id: Option<String>,
@@ -52,7 +69,7 @@ impl Item for Happening {
     /// A server can report any number of users.
     fn subject(&self) -> &str {
         match self.kind {
-            EntryKind::Shared => &self.node,
+            EventKind::Shared => &self.node,
             _ => &self.user,
         }
     }
@@ -65,39 +82,13 @@ impl Item for Happening {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum EntryKind {
-    /// Only this broker has it, such as the logins that it has handled.
-    Local,
-    /// A local one with the reasons for a server.
-    Placement,
-    /// The same, for a server with a session to resume.
-    Resume,
-    /// A local one about a user who got no server or no desktop.
-    Refusal,
-    /// A local one that a late session can prove wrong.
-    MissedStart,
-    /// A local one after which the same user gets the next server with a desktop to view.
-    Viewing,
-    /// All brokers have it, such as changes of servers.
-    Shared,
-}
-
 impl History {
     pub fn new(clock: Clock) -> Self {
         Self {
             clock,
-            audit: Audit::off(),
-            entries: Arc::new(Mutex::new(Recent::new(MAX_BYTES))),
+            lists: Arc::default(),
             max_age: Duration::ZERO,
-            crashes: Counter::default(),
         }
-    }
-
-    /// Also writes suspended and ended sessions to this audit log.
-    pub fn with_audit(self, audit: Audit) -> Self {
-        Self { audit, ..self }
     }
 
     /// Lets [`Self::keep`] store entries for this time.
@@ -114,40 +105,45 @@ impl History {
         self.clock.since_epoch()
     }
 
-    /// Returns the counter of crashed sessions.
-    pub(crate) fn crashes(&self) -> Counter {
-        self.crashes.clone()
-    }
-
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        locked(&self.entries).iter().len()
+        locked(&self.lists).events.iter().len()
+    }
+
+    /// Adds a request for access.
+    pub(crate) fn add_attempt(&self, attempt: Attempt) {
+        locked(&self.lists).add_attempt(attempt, runtime::milliseconds(self.now()));
+    }
+
+    /// Returns the last logins and refusals of a user.
+    pub(crate) fn attempts_of(&self, user: &str, account: Option<&str>, limit: u32) -> Vec<Event> {
+        locked(&self.lists).attempts_of(user, account, limit)
     }
 
     /// Adds a login, or another request of a user.
     pub fn login(&self, user: &Username, server: &str, why: String) {
-        self.add(user.as_str(), server, why, EntryKind::Local);
+        self.add(user.as_str(), server, why, EventKind::Local);
     }
 
     /// Adds why a user was sent to this server.
     pub(crate) fn placed(&self, user: &Username, server: &str, why: String) {
-        self.add(user.as_str(), server, why, EntryKind::Placement);
+        self.add(user.as_str(), server, why, EventKind::Placement);
     }
 
     /// Like [`Self::placed`], for a server with a session to resume.
     pub(crate) fn offered_resume(&self, user: &Username, server: &str, why: String) {
-        self.add(user.as_str(), server, why, EntryKind::Resume);
+        self.add(user.as_str(), server, why, EventKind::Resume);
     }
 
     /// Adds why a user got no desktop. `server` is empty if the user got no server.
     pub(crate) fn refused(&self, user: &Username, server: &str, why: String) {
-        self.add(user.as_str(), server, why, EntryKind::Refusal);
+        self.add(user.as_str(), server, why, EventKind::Refusal);
     }
 
     /// Adds that a user who was sent to a server has started no session there.
     pub(crate) fn start_missed(&self, user: &Username, node: &NodeId) {
         let text = format!("on {node}: no session was started");
-        self.add(user.as_str(), node.as_str(), text, EntryKind::MissedStart);
+        self.add(user.as_str(), node.as_str(), text, EventKind::MissedStart);
     }
 
     /// Corrects [`Self::start_missed`], if that is the last event of the user on this server.
@@ -155,10 +151,14 @@ impl History {
         let is_here = |entry: &&Entry<Happening>| {
             entry.item.user == user.as_str() && entry.item.node == node.as_str()
         };
-        let entries = locked(&self.entries);
-        let last = entries.iter().rfind(is_here).map(|entry| entry.item.kind);
-        drop(entries);
-        if last == Some(EntryKind::MissedStart) {
+        let lists = locked(&self.lists);
+        let last = lists
+            .events
+            .iter()
+            .rfind(is_here)
+            .map(|entry| entry.item.kind);
+        drop(lists);
+        if last == Some(EventKind::MissedStart) {
             let text = format!("on {node}: the session has started after all");
             self.login(user, node.as_str(), text);
         }
@@ -167,59 +167,25 @@ impl History {
     /// Like [`Self::login`], for a user who gets a server to view a desktop.
     pub(crate) fn viewing(&self, user: &Username, node: &NodeId) {
         let text = format!("on {node}, which has a desktop to view");
-        self.add(user.as_str(), node.as_str(), text, EntryKind::Viewing);
+        self.add(user.as_str(), node.as_str(), text, EventKind::Viewing);
     }
 
     /// Adds that the time for a search was over after this server.
     pub(crate) fn searched_up_to(&self, user: &Username, node: &NodeId) {
         let text =
             format!("found no shared desktop up to {node}; the next login searches on from there");
-        self.add(user.as_str(), node.as_str(), text, EntryKind::Viewing);
-    }
-
-    /// Returns the server after which the user's next search for a desktop to view begins.
-    pub(crate) fn last_viewed(&self, user: &Username) -> Option<String> {
-        let is_wanted = |entry: &&Entry<Happening>| {
-            entry.item.kind == EntryKind::Viewing && entry.item.user == user.as_str()
-        };
-        let entries = locked(&self.entries);
-        Some(entries.iter().rfind(is_wanted)?.item.node.clone())
+        self.add(user.as_str(), node.as_str(), text, EventKind::Viewing);
     }
 
     /// Adds a change of a server, such as `stopped`.
     pub fn server_changed(&self, node: &NodeId, change: String) {
-        self.add("", node.as_str(), change, EntryKind::Shared);
+        self.add("", node.as_str(), change, EventKind::Shared);
     }
 
-    /// Adds a session that an agent has suspended, ended, or found crashed.
-    pub(crate) fn session_changed(&self, node: &NodeId, notice: &Notice) {
-        if notice.cause == Cause::Crash {
-            self.crashes.inc();
-        }
-        self.add_outcome(node, notice, EntryKind::Shared);
-    }
-
-    /// Adds a session that this broker has suspended through a legacy agent.
-    pub(crate) fn legacy_session_changed(&self, node: &NodeId, notice: &Notice) {
-        self.add_outcome(node, notice, EntryKind::Local);
-    }
-
-    fn add_outcome(&self, node: &NodeId, notice: &Notice, kind: EntryKind) {
+    /// Adds a session that was suspended or has ended, unless it is known.
+    pub(super) fn session_changed(&self, node: &NodeId, notice: &Notice, kind: EventKind) {
         let at = rfc3339(UnixTime::since_unix_epoch(Duration::from_secs(notice.time)));
         let reason = notice.reason();
-        let record = Record::of_session()
-            .with(Field::Account, notice.user.as_str())
-            .with(Field::Server, node.as_str())
-            .with(Field::Session, notice.session.as_str())
-            .with(Field::Outcome, notice.kind.name())
-            .with(Field::Cause, notice.cause.name())
-            .with(Field::Why, reason.as_str())
-            .with(Field::At, at.as_str());
-        self.audit.take(record);
-        // The page for users adds its own event.
-        if notice.cause == Cause::User {
-            return;
-        }
         let what = match notice.kind {
             Kind::Ended => "lost a session",
             _ => "had a session suspended",
@@ -241,26 +207,32 @@ impl History {
             .time
             .saturating_sub(LATE.as_secs())
             .saturating_mul(1000);
-        let entries = locked(&self.entries);
-        let mut since = entries.iter().rev().take_while(|it| it.time >= earliest);
+        let lists = locked(&self.lists);
+        let mut since = lists
+            .events
+            .iter()
+            .rev()
+            .take_while(|it| it.time >= earliest);
         let is_known = since.any(|entry| entry.item.id == id);
-        drop(entries);
+        drop(lists);
         if !is_known {
             let happening = Happening::new(notice.user.as_str(), node.as_str(), text, kind);
             self.push(Happening { id, ..happening });
         }
     }
 
-    fn add(&self, user: &str, node: &str, text: String, kind: EntryKind) {
+    fn add(&self, user: &str, node: &str, text: String, kind: EventKind) {
         self.push(Happening::new(user, node, text, kind));
     }
 
     fn push(&self, happening: Happening) {
         let now = runtime::milliseconds(self.clock.since_epoch());
-        let mut entries = locked(&self.entries);
-        let last_time = entries.iter().next_back().map_or(0, |last| last.time);
+        let mut lists = locked(&self.lists);
+        let last_time = lists.events.iter().next_back().map_or(0, |last| last.time);
         // Different for each event, because operators ask for the events after the last one they saw.
-        entries.push(happening, now.max(last_time.saturating_add(1)));
+        lists
+            .events
+            .push(happening, now.max(last_time.saturating_add(1)));
     }
 
     /// Returns the last events that fulfil the conditions, the oldest first.
@@ -269,15 +241,16 @@ impl History {
         let is_wanted = |Entry { item, .. }: &&Entry<Happening>| {
             (user.is_empty() || has_normal_form(&item.user, &user))
                 && (wanted.node.is_empty() || item.node == wanted.node)
-                && (item.kind != EntryKind::Shared || !wanted.only_logins)
+                && (item.kind != EventKind::Shared || !wanted.only_logins)
         };
         let limit = match wanted.limit {
             // Not set.
             0 => MAX_ANSWER,
             limit => MAX_ANSWER.min(limit as usize),
         };
-        let entries = locked(&self.entries);
-        let mut found: Vec<Event> = entries
+        let lists = locked(&self.lists);
+        let mut found: Vec<Event> = lists
+            .events
             .iter()
             .rev()
             .take_while(|entry| entry.time > wanted.after)
@@ -291,7 +264,7 @@ impl History {
 }
 
 impl Happening {
-    fn new(user: &str, node: &str, text: String, kind: EntryKind) -> Self {
+    fn new(user: &str, node: &str, text: String, kind: EventKind) -> Self {
         Self {
             user: user.to_owned(),
             node: node.to_owned(),
@@ -302,22 +275,32 @@ impl Happening {
     }
 
     fn event(&self, time: u64) -> Event {
-        let kind = self.kind;
         Event {
             user: self.user.clone(),
             node: self.node.clone(),
             text: self.text.clone(),
-            time,
-            is_refusal: matches!(kind, EntryKind::Refusal | EntryKind::MissedStart),
-            is_placement: matches!(kind, EntryKind::Placement | EntryKind::Resume),
-            is_resume: kind == EntryKind::Resume,
-            ..Event::default()
+            ..event_of(self.kind, time)
         }
     }
 }
 
-/// About 30,000 events.
-const MAX_BYTES: usize = 14 << 20;
+/// Returns an event with the flags that follow from its kind.
+fn event_of(kind: EventKind, time: u64) -> Event {
+    use EventKind::{Denial, MissedStart, Placement, Refusal, Resume};
+    Event {
+        time,
+        kind: kind.into(),
+        is_refusal: matches!(kind, Denial | Refusal | MissedStart),
+        is_placement: matches!(kind, Placement | Resume),
+        is_resume: previous_release::is_resume(kind),
+        ..Event::default()
+    }
+}
+
+/// About 30,000 events, 18,000 logins and 10,000 refusals.
+const MAX_EVENT_BYTES: usize = 14 << 20;
+const MAX_LOGIN_BYTES: usize = 4 << 20;
+const MAX_REFUSAL_BYTES: usize = 3 << 20;
 
 /// An event that is added later than this names its time. Longer than clocks may differ.
 const LATE: Duration = Duration::from_secs(120);
@@ -329,10 +312,11 @@ const MAX_ANSWER: usize = 1000;
 mod tests {
     use std::time::Duration;
 
+    use proto::notice::Cause;
     use proto::operator::EventsRequest;
     use runtime::{Clock, UnixTime};
 
-    use super::{Cause, History, Kind, Notice};
+    use super::{EventKind, History, Kind, Notice};
     use crate::farm::view::testing::{node, session, user};
 
     #[test]
@@ -343,7 +327,7 @@ mod tests {
         history.server_changed(&node("s1"), "down".to_owned());
         history.login(&user("bob"), "", "no server is known".to_owned());
         let ended = Notice::new(&session("dora", "dora-50"), Kind::Ended, Cause::Limit, 1000);
-        history.session_changed(&node("s2"), &ended);
+        history.session_changed(&node("s2"), &ended, EventKind::Shared);
         for (after, user, node, only_logins, limit, expected) in [
             (
                 0,
