@@ -12,7 +12,7 @@ use runtime::{hex, sha256};
 
 use crate::store;
 use crate::tls::read_chain;
-use crate::tls_config::outside_provider;
+use crate::tls_config::provider;
 
 /// The list of the exposed keys of this host.
 pub const EXPOSED_KEYS: &str = "/etc/x2go/broker/ssl/exposed-keys";
@@ -35,7 +35,7 @@ pub fn exposes_private_key(path: &Path) -> Result<bool, FileError> {
 pub fn with_exposed_keys(certificate: &Path, list: &Path) -> Result<String, FileError> {
     let mut digests = Vec::from_iter(digest_of_certified_key(certificate));
     for key in store::read_any_keys(certificate) {
-        let key = outside_provider().key_provider.load_private_key(key).ok();
+        let key = provider().key_provider.load_private_key(key).ok();
         let public_key = key.as_ref().and_then(|key| key.public_key());
         digests.extend(public_key.map(|public_key| digest(&public_key)));
     }

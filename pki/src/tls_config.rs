@@ -39,18 +39,9 @@ impl TimeProvider for CertificateTime {
     }
 }
 
-/// The cryptography provider for connections between members.
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange, which members up to 0.2.0 do not offer either"
-)]
+/// The cryptography provider of all TLS. Unlike ring, it has post-quantum key exchange, ECDSA P-521, and RSA keys with more
+/// than 4096 bits.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
-/// The cryptography provider for certificates that do not come from the farm's CA. Unlike ring, it supports
-/// ECDSA P-521, and RSA keys with more than 4096 bits.
-pub(crate) fn outside_provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         // The same suites. Those of ring encrypt twice as fast on processors with VAES, but without AVX-512.
         cipher_suites: rustls::crypto::ring::DEFAULT_CIPHER_SUITES.to_vec(),

@@ -18,7 +18,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use super::server_trust::ServerTrust;
 use crate::certificate::{CertificateFacts, in_order};
 use crate::store::{self, KeyAccess};
-use crate::tls_config::outside_provider;
+use crate::tls_config::provider;
 
 /// The certificate of an HTTPS server. New files are used as soon as both are valid: programs replace them
 /// one after the other.
@@ -92,7 +92,7 @@ fn read_pair(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, FileEr
     let (chain, facts) = read_chain(certificate)?;
     // `read_keys` returns at least one.
     let pem_key = store::read_keys(key, KeyAccess::OthersMayRead)?.swap_remove(0);
-    let signing_key = outside_provider()
+    let signing_key = provider()
         .key_provider
         .load_private_key(pem_key)
         .map_err(|error| {
@@ -132,7 +132,7 @@ pub(crate) fn read_chain(
 /// certificates. It uses a renewed certificate by itself.
 pub fn https_server_config(certificate: &Path, key: &Path) -> Result<Arc<ServerConfig>, FileError> {
     let certificate = ServerCertificate::open(certificate, key)?;
-    let mut config = ServerConfig::builder_with_provider(outside_provider())
+    let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS12, &TLS13])
         .map_err(|error| FileError::because(NO_VERSION, error))?
         .with_no_client_auth()
@@ -194,15 +194,14 @@ fn client_config(
             roots.display()
         )));
     }
-    let verifier =
-        WebPkiServerVerifier::builder_with_provider(Arc::new(trusted), outside_provider())
-            .build()
-            .map_err(|error| FileError::because("the roots are not usable", error))?;
+    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(trusted), provider())
+        .build()
+        .map_err(|error| FileError::because("the roots are not usable", error))?;
     let trust = ServerTrust::Listed {
         certificates,
         verifier,
     };
-    let mut config = ClientConfig::builder_with_provider(outside_provider())
+    let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS12, &TLS13])
         .map_err(|error| FileError::because(NO_VERSION, error))?
         .dangerous()
@@ -217,7 +216,7 @@ fn client_config(
 /// Such servers usually have a self-signed certificate. With SCRAM and channel binding, the server
 /// proves that it knows the password and has this certificate. The caller must require both.
 pub fn channel_binding_client_config() -> Result<ClientConfig, rustls::Error> {
-    Ok(ClientConfig::builder_with_provider(outside_provider())
+    Ok(ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS12, &TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(ServerTrust::All))

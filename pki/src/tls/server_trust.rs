@@ -12,7 +12,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::certificate::CertificateFacts;
 use crate::join_token::{ROOT_HASH_BYTES, root_hash};
-use crate::tls_config::outside_provider;
+use crate::tls_config::provider;
 
 /// The accepted certificates. Their owner must always have the key.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl ServerCertVerifier for ServerTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = outside_provider().signature_verification_algorithms;
+        let algorithms = provider().signature_verification_algorithms;
         // In TLS 1.2, a scheme does not name the curve, so it can have several algorithms.
         let (_, candidates) = algorithms
             .mapping
@@ -86,13 +86,13 @@ impl ServerCertVerifier for ServerTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = outside_provider().signature_verification_algorithms;
+        let algorithms = provider().signature_verification_algorithms;
         let key = read_facts(certificate)?.key_info;
         verify_tls13_signature_with_raw_key(message, &key, signature, &algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let algorithms = outside_provider().signature_verification_algorithms;
+        let algorithms = provider().signature_verification_algorithms;
         algorithms.supported_schemes()
     }
 }
@@ -134,7 +134,7 @@ fn verifier_with_root(
         .ok_or(CertificateError::UnknownIssuer)?;
     let mut store = RootCertStore::empty();
     store.add(root.clone().into_owned())?;
-    WebPkiServerVerifier::builder_with_provider(store.into(), outside_provider())
+    WebPkiServerVerifier::builder_with_provider(store.into(), provider())
         .build()
         .map_err(|error| rustls::Error::General(error.to_string()))
 }
