@@ -1,11 +1,11 @@
 //! The processes of this server, as /proc shows them to the user.
 
 use std::fs;
-use std::io::Read as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use nix::unistd::{Pid, getuid};
+use runtime::procfs;
 
 pub(super) struct Process {
     pub(super) pid: Pid,
@@ -26,19 +26,14 @@ impl Process {
 }
 
 pub(super) fn processes_of(is_wanted: impl Fn(u32) -> bool) -> impl Iterator<Item = Process> {
-    let read = move |entry: fs::DirEntry| {
-        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
-        is_wanted(entry.metadata().ok()?.uid()).then_some(())?;
-        let mut bytes = Vec::new();
-        let file = fs::File::open(entry.path().join("cmdline")).ok()?;
-        file.take(MAX_COMMAND_BYTES).read_to_end(&mut bytes).ok()?;
+    let read = move |process: procfs::Process| {
+        is_wanted(process.owner()?).then_some(())?;
         Some(Process {
-            pid,
-            command_line: String::from_utf8_lossy_owned(bytes),
+            pid: Pid::from_raw(process.pid()?),
+            command_line: process.command_line()?,
         })
     };
-    let entries = fs::read_dir("/proc").into_iter().flatten();
-    entries.flatten().filter_map(read)
+    procfs::processes().into_iter().flatten().filter_map(read)
 }
 
 pub(super) fn own_processes() -> impl Iterator<Item = Process> {
@@ -47,12 +42,13 @@ pub(super) fn own_processes() -> impl Iterator<Item = Process> {
 
 /// A process loses its command line before its sockets close, and before its parent collects it.
 pub(super) fn is_running(pid: u32) -> bool {
-    let command_line = fs::File::open(format!("/proc/{pid}/cmdline"));
-    command_line.is_ok_and(|mut file| file.read_exact(&mut [0]).is_ok())
+    procfs::Process::new(pid)
+        .command_line()
+        .is_some_and(|line| !line.is_empty())
 }
 
 pub(super) fn parent_of(process: Pid) -> Option<Pid> {
-    status_field(process, "PPid:")?
+    status_field(process, "PPid")?
         .parse()
         .ok()
         .map(Pid::from_raw)
@@ -60,16 +56,12 @@ pub(super) fn parent_of(process: Pid) -> Option<Pid> {
 
 /// Returns the start of the name of a process's program, also after its exit until its parent collects it.
 pub(super) fn name_of(process: Pid) -> Option<String> {
-    status_field(process, "Name:")
+    status_field(process, "Name")
 }
 
-/// Returns when a process was started, in clock ticks since the boot; see proc_pid_stat(5).
-pub(super) fn start_time(process: Pid) -> Option<u64> {
-    // A process chooses its name, which need not be UTF-8, and can look like further fields.
-    let stat =
-        String::from_utf8_lossy_owned(fs::read(folder_of_process(process).join("stat")).ok()?);
-    let (_name, fields) = stat.rsplit_once(')')?;
-    fields.split_whitespace().nth(19)?.parse().ok()
+/// Returns when a process was started, since the boot.
+pub(super) fn start_time(process: Pid) -> Option<Duration> {
+    Some(procfs::Process::new(process).stat()?.started)
 }
 
 /// Returns whether a process was started with this `NAME=VALUE` in its environment.
@@ -80,15 +72,15 @@ pub(super) fn has_variable(process: Pid, variable: &str) -> bool {
 }
 
 /// Returns a value of proc_pid_status(5).
-pub(super) fn status_field(process: Pid, label: &str) -> Option<String> {
-    let status = fs::read_to_string(folder_of_process(process).join("status")).ok()?;
-    let value = status.lines().find_map(|line| line.strip_prefix(label))?;
-    Some(value.trim().to_owned())
+pub(super) fn status_field(process: Pid, name: &str) -> Option<String> {
+    Some(
+        procfs::Process::new(process)
+            .status()?
+            .field(name)?
+            .to_owned(),
+    )
 }
 
 pub(super) fn folder_of_process(process: Pid) -> PathBuf {
-    format!("/proc/{process}").into()
+    procfs::Process::new(process).folder().to_owned()
 }
-
-/// Far longer than the command line of x2goagent.
-const MAX_COMMAND_BYTES: u64 = 4096;

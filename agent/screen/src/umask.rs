@@ -50,7 +50,7 @@ fn is_x_client(process: &Process) -> bool {
 }
 
 fn umask_of(process: &Process) -> Option<Mode> {
-    Mode::from_bits(u32::from_str_radix(&status_field(process.pid, "Umask:")?, 8).ok()?)
+    Mode::from_bits(u32::from_str_radix(&status_field(process.pid, "Umask")?, 8).ok()?)
 }
 
 /// For a desktop that is still starting.

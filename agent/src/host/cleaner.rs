@@ -1,12 +1,11 @@
 //! The process of x2gocleansessions.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use runtime::procfs::Process;
 
-/// Returns whether this folder in `/proc` is that of the cleaner.
-pub fn is_cleaner(process: &Path) -> bool {
-    // The kernel keeps 15 bytes of a name.
-    fs::read(process.join("comm")).is_ok_and(|name| name == b"x2gocleansessio\n")
-        && process.metadata().is_ok_and(|it| it.uid() == 0)
+/// Returns whether this process is the cleaner.
+pub fn is_cleaner(process: &Process) -> bool {
+    process.owner() == Some(0)
+        && process
+            .stat()
+            .is_some_and(|it| it.name == "x2gocleansessio")
 }

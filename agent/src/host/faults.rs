@@ -2,28 +2,27 @@
 //!
 //! An X server prints a backtrace there, which waits for ever if the fault has happened inside malloc(3).
 
-use std::fs;
-
 use nix::sys::signal::Signal;
+use runtime::procfs::{Process, Status};
 
 /// Returns whether a thread of this process is handling a fault. That normally takes milliseconds.
 pub fn is_handling_fault(pid: u32) -> bool {
-    let threads = fs::read_dir(format!("/proc/{pid}/task"));
-    let threads = threads.into_iter().flatten().flatten().take(MAX_THREADS);
+    let threads = Process::new(pid).threads().take(MAX_THREADS);
     threads
-        .filter_map(|thread| fs::read_to_string(thread.path().join("status")).ok())
+        .filter_map(|thread| thread.status())
         .any(|status| shows_fault(&status))
 }
 
 /// The kernel blocks a signal while its handler runs. Worker threads block all signals, or nearly all.
-fn shows_fault(status: &str) -> bool {
-    let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
-    let blocked = field("SigBlk:\t").and_then(|mask| u64::from_str_radix(mask, 16).ok());
+fn shows_fault(status: &Status) -> bool {
+    let blocked = status
+        .field("SigBlk")
+        .and_then(|mask| u64::from_str_radix(mask, 16).ok());
     let is_blocked =
         |signal: &Signal| blocked.is_some_and(|mask| mask & (1 << (*signal as u32 - 1)) != 0);
     let n_blocked = FAULTS.into_iter().filter(is_blocked).count();
     // The handler can cause a second fault.
-    matches!(n_blocked, 1 | 2) && field("CoreDumping:\t") != Some("1")
+    matches!(n_blocked, 1 | 2) && status.field("CoreDumping") != Some("1")
 }
 
 const FAULTS: [Signal; 5] = [
@@ -38,7 +37,7 @@ const MAX_THREADS: usize = 128;
 
 #[cfg(test)]
 mod tests {
-    use super::{is_handling_fault, shows_fault};
+    use super::{Status, is_handling_fault, shows_fault};
 
     #[test]
     fn only_a_handler_of_a_fault_blocks_its_signal_alone() {
@@ -57,8 +56,10 @@ mod tests {
             ("one with a mask of another format", "?", false),
         ] {
             let status = format!("Name:\tx2gokdrive\nCoreDumping:\t0\nSigBlk:\t{mask}\n");
-            assert_eq!(shows_fault(&status), expected, "{thread}");
-            assert!(!shows_fault(&status.replace("Dumping:\t0", "Dumping:\t1")));
+            assert_eq!(shows_fault(&Status(status.clone())), expected, "{thread}");
+            assert!(!shows_fault(&Status(
+                status.replace("Dumping:\t0", "Dumping:\t1")
+            )));
         }
         assert!(!is_handling_fault(std::process::id()));
     }

@@ -1,11 +1,11 @@
 //! The step [`Step::Cleaner`].
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Mutex;
 
 use proto::{Code, Step, StepResult};
 use runtime::locked;
+use runtime::procfs::{self, Process};
 use tokio::task::spawn_blocking;
 
 use crate::host::cleaner::is_cleaner;
@@ -13,19 +13,19 @@ use crate::host::cleaner::is_cleaner;
 /// Looks for the process of x2gocleansessions.
 #[derive(Debug, Default)]
 pub(super) struct Cleaner {
-    /// Its folder in `/proc`. So the other processes are only searched while it is missing.
-    process: Mutex<Option<PathBuf>>,
+    /// The other processes are only searched while it is missing.
+    process: Mutex<Option<Process>>,
 }
 
 impl Cleaner {
     /// Sessions start without the cleaner, so this step never fails.
     pub(super) async fn step(&self) -> StepResult {
-        if !Path::new(PROGRAM).exists() || !Path::new("/proc/1").exists() {
+        if !Path::new(PROGRAM).exists() || !procfs::shows_all() {
             return Step::Cleaner
                 .unknown("x2gocleansessions is not installed, or its process is hidden");
         }
         let known = locked(&self.process).clone();
-        let found = match known.filter(|process| is_cleaner(process)) {
+        let found = match known.filter(is_cleaner) {
             Some(known) => Some(known),
             None => spawn_blocking(search).await.unwrap_or_default(),
         };
@@ -40,11 +40,8 @@ impl Cleaner {
     }
 }
 
-fn search() -> Option<PathBuf> {
-    let processes = fs::read_dir("/proc").ok()?.flatten();
-    processes
-        .map(|entry| entry.path())
-        .find(|process| is_cleaner(process))
+fn search() -> Option<Process> {
+    procfs::processes().ok()?.find(is_cleaner)
 }
 
 const PROGRAM: &str = "/usr/sbin/x2gocleansessions";

@@ -129,8 +129,8 @@ fn domain_of(field: &str, user: &Username, account: &User) -> Result<Option<Doma
 
 /// Reads no file of a process, which could wait for that process.
 pub(super) fn count_tasks(uid: u32) -> u64 {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let folders = processes.filter_map(|process| fs::metadata(process.path().join("task")).ok());
+    let processes = runtime::procfs::processes().into_iter().flatten();
+    let folders = processes.filter_map(|process| fs::metadata(process.folder().join("task")).ok());
     let own = folders.filter(|folder| folder.uid() == uid);
     own.map(|folder| folder.nlink().saturating_sub(2)).sum()
 }

@@ -64,7 +64,5 @@ pub fn without_warnings(read: Result<(Config, Vec<Problem>), Vec<Problem>>) -> R
 
 /// Returns the name of this host, like `hostname`.
 pub fn host_name() -> Result<String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname")
-        .context("the host name can't be read")?;
-    Ok(name.trim().to_owned())
+    runtime::procfs::host_name().context("the host name can't be read")
 }

@@ -27,8 +27,7 @@ pub fn with_port(address: &str) -> String {
 
 /// Returns the output of `hostname`.
 pub(crate) fn own_name() -> anyhow::Result<NodeName> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
-    Ok(NodeName::parse(name.trim())?)
+    Ok(NodeName::parse(&runtime::procfs::host_name()?)?)
 }
 
 /// Returns the address of this host on the default route, or else its only one. IPv4 comes first.

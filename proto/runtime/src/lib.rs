@@ -17,6 +17,7 @@ mod near;
 pub mod network;
 mod owner;
 pub mod process;
+pub mod procfs;
 pub mod program;
 mod random;
 pub mod socket;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use agent::host::sockets::has_unsent_data;
 use anyhow::{Context as _, Result};
 use proto::SessionId;
+use runtime::procfs::Status;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use x11rb::protocol::xproto::ConnectionExt as _;
@@ -58,12 +59,10 @@ impl KDrive {
 
     /// Returns whether a thread is at work, or the client has yet to take some data.
     pub(super) fn is_busy(&self) -> bool {
-        let is_busy = |thread: fs::DirEntry| {
-            fs::read_to_string(thread.path().join("status"))
-                .is_ok_and(|status| !status.contains("\nState:\tS"))
-        };
-        let threads = fs::read_dir(format!("/proc/{}/task", self.pid));
-        threads.into_iter().flatten().flatten().any(is_busy)
+        let threads = runtime::procfs::Process::new(self.pid).threads();
+        let is_awake =
+            |status: Status| status.field("State").is_some_and(|it| !it.starts_with('S'));
+        threads.filter_map(|thread| thread.status()).any(is_awake)
             || has_unsent_data(self.port).unwrap_or(false)
     }
 }

@@ -100,7 +100,7 @@ fn callers_below_cleaner() -> Option<Vec<Pid>> {
         callers.push(process);
         process = parent_of(process)?;
     }
-    let above_su = parent_of(process).map(folder_of_process);
+    let above_su = parent_of(process).map(runtime::procfs::Process::new);
     above_su
         .map_or_else(is_in_unit_of_cleaner, |it| is_cleaner(&it))
         .then_some(callers)

@@ -31,7 +31,7 @@ pub(crate) async fn continue_animation(session: &SessionId) -> Result<()> {
         sleep(PAUSE).await;
         let mut stopped = children_of_savers();
         stopped.retain(|&child| {
-            status_field(child, "State:").is_some_and(|state| state.starts_with('T'))
+            status_field(child, "State").is_some_and(|state| state.starts_with('T'))
         });
         if !stopped.is_empty() && timeout(PAUSE, greet(options.display)).await.is_err() {
             for animation in stopped {

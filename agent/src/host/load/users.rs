@@ -3,11 +3,11 @@
 //! It reads `/proc`, which also covers servers on which users have no cgroup.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use runtime::locked;
+use runtime::procfs::{self, Stat, Status, TICK};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
@@ -111,20 +111,10 @@ impl Sample {
 /// Blocks.
 fn read_processes() -> BTreeMap<u32, Counters> {
     let mut by_uid: BTreeMap<u32, Counters> = BTreeMap::new();
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    for entry in entries.filter(|entry| {
-        entry
-            .file_name()
-            .as_encoded_bytes()
-            .iter()
-            .all(u8::is_ascii_digit)
-    }) {
-        // A process chooses its name, which need not be UTF-8.
-        let read = |name| {
-            let bytes = fs::read(entry.path().join(name)).unwrap_or_default();
-            String::from_utf8_lossy_owned(bytes)
-        };
-        if let Some((uid, counters)) = parse(&read("status"), &read("stat")) {
+    for process in procfs::processes().into_iter().flatten() {
+        let files = process.status().zip(process.stat());
+        if let Some((uid, counters)) = files.and_then(|(status, stat)| counters_of(&status, &stat))
+        {
             let sum = by_uid.entry(uid).or_default();
             sum.memory_kb += counters.memory_kb;
             sum.cpu_ticks += counters.cpu_ticks;
@@ -133,23 +123,14 @@ fn read_processes() -> BTreeMap<u32, Counters> {
     by_uid
 }
 
-/// Returns the real user ID and the counters of a process; see proc_pid_status(5) and proc_pid_stat(5).
-fn parse(status: &str, stat: &str) -> Option<(u32, Counters)> {
-    let value = |key: &str| {
-        let rest = status.lines().find_map(|line| line.strip_prefix(key))?;
-        rest.split_whitespace().next()?.parse::<u64>().ok()
-    };
-    let (_name, fields) = stat.rsplit_once(')')?;
-    // utime, stime, cutime and cstime.
-    let times = fields.split_whitespace().skip(11).take(4);
+/// Returns the real user ID and the counters of a process.
+fn counters_of(status: &Status, stat: &Stat) -> Option<(u32, Counters)> {
+    let sizes = ["RssAnon", "RssShmem"].map(|name| status.number(name));
     let counters = Counters {
-        memory_kb: ["RssAnon:", "RssShmem:"]
-            .into_iter()
-            .filter_map(value)
-            .sum(),
-        cpu_ticks: times.flat_map(str::parse::<u64>).sum(),
+        memory_kb: sizes.into_iter().flatten().sum(),
+        cpu_ticks: runtime::milliseconds(stat.cpu_time) / runtime::milliseconds(TICK),
     };
-    Some((value("Uid:")?.try_into().ok()?, counters))
+    Some((status.number("Uid")?.try_into().ok()?, counters))
 }
 
 /// The kernel counts in steps of 10 ms, so this gives steps of 2 %.
@@ -165,7 +146,7 @@ mod tests {
 
     use tokio::time::Instant;
 
-    use super::{Sample, UserLoad, parse};
+    use super::{Sample, Stat, Status, UserLoad, counters_of};
 
     #[test]
     fn load_is_private_memory_and_the_cpu_time_between_two_samples() {
@@ -173,9 +154,12 @@ mod tests {
         let begun = Instant::now();
         let sample = |seconds, times: &str| Sample {
             taken_at: begun + Duration::from_secs(seconds),
-            by_uid: parse(
-                status,
-                &format!("7 (a) 1 (b) S 1 7 7 0 -1 0 9 9 9 9 {times} 20 0 1"),
+            by_uid: counters_of(
+                &Status(status.to_owned()),
+                &Stat::parse(&format!(
+                    "7 (a) 1 (b) S 1 7 7 0 -1 0 9 9 9 9 {times} 20 0 1 0 5000"
+                ))
+                .unwrap(),
             )
             .into_iter()
             .collect(),

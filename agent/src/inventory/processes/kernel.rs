@@ -1,11 +1,9 @@
 //! Facts about processes, from `/proc`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::Read as _;
-use std::path::Path;
 
 use proto::{SessionId, SessionRecord};
+use runtime::procfs::{self, Process, Status};
 
 use crate::inventory::reading::{MAX_OF_USER, MAX_ROWS};
 
@@ -21,22 +19,19 @@ pub enum ProcError {
     Unlisted(#[from] std::io::Error),
 }
 
-/// Checks that processes of other users are visible. The first process belongs to root.
+/// Checks that processes of other users are visible.
 pub(super) fn check_visibility() -> Result<(), ProcError> {
-    File::open("/proc/1/status")
-        .map(drop)
-        .or(Err(ProcError::Hidden))
+    procfs::shows_all().then_some(()).ok_or(ProcError::Hidden)
 }
 
 /// Returns the user ID of a session's process. None if it does not exist or does not belong to
 /// this session.
 pub(super) fn owner_of_session(record: &SessionRecord) -> Option<u32> {
-    let process = Path::new("/proc").join(record.session_agent_pid.to_string());
-    let command_line = read_start(&process.join("cmdline"))?;
-    if !is_for_session(&command_line, record) {
+    let process = Process::new(record.session_agent_pid);
+    if !is_for_session(&process.command_line()?, record) {
         return None;
     }
-    owner(&read_start(&process.join("status"))?)
+    owner(&process.status()?)
 }
 
 /// Returns the sessions that processes name in their command lines, sorted. Limits apply to the owners of the processes,
@@ -44,8 +39,8 @@ pub(super) fn owner_of_session(record: &SessionRecord) -> Option<u32> {
 pub(in crate::inventory) fn claimed_sessions() -> Result<Vec<SessionId>, ProcError> {
     check_visibility()?;
     let mut of_owners = BTreeMap::<u32, BTreeSet<SessionId>>::new();
-    for entry in fs::read_dir("/proc")? {
-        if let Some((uid, id)) = claim(&entry?.path()) {
+    for process in procfs::processes()? {
+        if let Some((uid, id)) = claim(&process) {
             let ids = of_owners.entry(uid).or_default();
             if i64::try_from(ids.len()).is_ok_and(|n| n < MAX_OF_USER) {
                 ids.insert(id);
@@ -59,35 +54,27 @@ pub(in crate::inventory) fn claimed_sessions() -> Result<Vec<SessionId>, ProcErr
 }
 
 /// Returns the owner of a process, and the session that it names.
-fn claim(process: &Path) -> Option<(u32, SessionId)> {
-    let command_line = read_start(&process.join("cmdline"))?;
-    let mut arguments = command_line.split(|byte| *byte == 0);
-    let id = arguments.find_map(|argument| argument.strip_prefix(b"X2GO-"))?;
-    let id = SessionId::parse(str::from_utf8(id).ok()?).ok()?;
-    Some((owner(&read_start(&process.join("status"))?)?, id))
+fn claim(process: &Process) -> Option<(u32, SessionId)> {
+    let command_line = process.command_line()?;
+    let mut arguments = command_line.split('\0');
+    let id = arguments.find_map(|argument| argument.strip_prefix("X2GO-"))?;
+    let id = SessionId::parse(id).ok()?;
+    Some((owner(&process.status()?)?, id))
 }
 
 /// Returns whether a command line names the session and its display. The one of x2goagent ends
 /// with `-name X2GO-SESSION :DISPLAY`.
-fn is_for_session(command_line: &[u8], record: &SessionRecord) -> bool {
+fn is_for_session(command_line: &str, record: &SessionRecord) -> bool {
     let session = format!("X2GO-{}", record.id);
     let display = format!(":{}", record.display);
-    let has = |wanted: &str| {
-        let mut arguments = command_line.split(|byte| *byte == 0);
-        arguments.any(|argument| argument == wanted.as_bytes())
-    };
+    let has = |wanted: &str| command_line.split('\0').any(|argument| argument == wanted);
     has(&session) && has(&display)
 }
 
 /// Returns the user ID in a `status` file. None if real, effective, saved and file system ID
 /// differ, as in a setuid program.
-fn owner(status: &[u8]) -> Option<u32> {
-    let status = String::from_utf8_lossy(status);
-    let ids: Vec<&str> = status
-        .lines()
-        .find_map(|line| line.strip_prefix("Uid:"))?
-        .split_ascii_whitespace()
-        .collect();
+fn owner(status: &Status) -> Option<u32> {
+    let ids = Vec::from_iter(status.field("Uid")?.split_ascii_whitespace());
     let first = ids.first()?;
     if ids.iter().any(|id| id != first) {
         return None;
@@ -95,22 +82,11 @@ fn owner(status: &[u8]) -> Option<u32> {
     first.parse().ok()
 }
 
-fn read_start(path: &Path) -> Option<Vec<u8>> {
-    // Enough for most files, so that one call reads them.
-    let mut bytes = Vec::with_capacity(4096);
-    let file = File::open(path).ok()?;
-    file.take(MAX_BYTES).read_to_end(&mut bytes).ok()?;
-    Some(bytes)
-}
-
-/// Far longer than the command line of x2goagent. Users can make theirs some megabytes long.
-const MAX_BYTES: u64 = 16 * 1024;
-
 #[cfg(test)]
 mod tests {
     use proto::SessionRecord;
 
-    use super::{is_for_session, owner};
+    use super::{Status, is_for_session, owner};
 
     #[test]
     fn command_line_must_name_session_and_display() {
@@ -130,7 +106,7 @@ mod tests {
             (String::new(), false),
         ];
         for (command_line, expected) in rows {
-            let found = is_for_session(command_line.as_bytes(), &record);
+            let found = is_for_session(&command_line, &record);
             assert_eq!(found, expected, "{command_line:?}");
         }
     }
@@ -147,7 +123,7 @@ mod tests {
             ("", None),
         ];
         for (status, expected) in rows {
-            assert_eq!(owner(status.as_bytes()), expected, "{status:?}");
+            assert_eq!(owner(&Status(status.to_owned())), expected, "{status:?}");
         }
     }
 }
