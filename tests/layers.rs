@@ -18,7 +18,11 @@ const FOLDERS: [&str; 6] = ["proto", "pki", "agent", "broker", "tests", "deploy"
 /// The crates of this workspace, and which other ones each may depend on.
 const OURS: &[(&str, &[&str])] = &[
     ("proto", &[]),
-    ("proto/languages", &["proto", "runtime", "times"]),
+    ("proto/encoding", &[]),
+    (
+        "proto/languages",
+        &["encoding", "proto", "runtime", "times"],
+    ),
     ("proto/runtime", &["proto"]),
     ("proto/times", &[]),
     ("pki", &["proto", "runtime"]),
@@ -48,6 +52,7 @@ const OURS: &[(&str, &[&str])] = &[
     (
         "broker",
         &[
+            "encoding",
             "gossip",
             "languages",
             "logins",
@@ -79,7 +84,15 @@ const OURS: &[(&str, &[&str])] = &[
     ("broker/gateway", &["broker", "pki", "proto", "runtime"]),
     (
         "broker/setup",
-        &["broker", "logins", "pki", "proto", "provision", "runtime"],
+        &[
+            "broker",
+            "encoding",
+            "logins",
+            "pki",
+            "proto",
+            "provision",
+            "runtime",
+        ],
     ),
     ("broker/tools", &["broker", "pki", "proto", "runtime"]),
     (
@@ -120,6 +133,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("rustls", &["pki"]),
     ("prost", &["proto"]),
     ("coset", &["proto"]),
+    ("encoding_rs", &["proto/encoding"]),
     ("jiff", &["proto/times"]),
     // The broker needs it to look up the groups of users, which std does not support.
     (

@@ -293,14 +293,19 @@ pub(crate) async fn check_copy(host: &Host) -> Option<String> {
 }
 
 fn read_secret() -> Result<String> {
-    let text = if io::stdin().is_terminal() {
-        rpassword::prompt_password("Client secret: ")?
+    let mut bytes = Vec::new();
+    if io::stdin().is_terminal() {
+        bytes = rpassword::prompt_password("Client secret: ")?.into_bytes();
     } else {
-        io::read_to_string(io::stdin().take(MAX_SECRET_BYTES as u64 + 1))?
-    };
-    let secret = text.trim_start_matches('\u{feff}').trim();
+        io::stdin()
+            .take(MAX_SECRET_BYTES as u64 + 1)
+            .read_to_end(&mut bytes)?;
+    }
+    let text = encoding::decode(&bytes);
+    let secret = text.trim();
+    let is_unusable = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
     ensure!(
-        !secret.is_empty() && text.len() <= MAX_SECRET_BYTES && !secret.contains(char::is_control),
+        !secret.is_empty() && bytes.len() <= MAX_SECRET_BYTES && !secret.contains(is_unusable),
         "expected one line with the secret on standard input"
     );
     Ok(secret.to_owned())

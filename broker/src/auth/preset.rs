@@ -32,7 +32,6 @@ pub(super) async fn of(config: &AuthIdConfig) -> Option<Secret> {
 fn read(path: &Path) -> io::Result<Option<Secret>> {
     let mut text = Vec::new();
     File::open(path)?.take(MAX_BYTES).read_to_end(&mut text)?;
-    let text = String::from_utf8_lossy(&text);
     let preset = AuthIdConfig::preset_in(&text);
     Ok(preset.map(|preset| Secret::new(preset.to_owned())))
 }

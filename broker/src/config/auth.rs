@@ -180,15 +180,15 @@ impl AuthIdConfig {
         }
     }
 
-    /// Returns the AUTHID in the text of a `preset_file`: the first word of the first line that is
+    /// Returns the AUTHID in a `preset_file`: the first word of the first line that is
     /// neither empty nor a comment.
-    pub(crate) fn preset_in(text: &str) -> Option<&str> {
-        let without_byte_order_mark = text.trim_prefix('\u{feff}');
-        let line = without_byte_order_mark
+    pub(crate) fn preset_in(bytes: &[u8]) -> Option<String> {
+        let text = encoding::decode(bytes);
+        let line = text
             .lines()
             .map(str::trim)
             .find(|line| !line.is_empty() && !line.starts_with('#'))?;
-        line.split_whitespace().next()
+        line.split_whitespace().next().map(str::to_owned)
     }
 }
 

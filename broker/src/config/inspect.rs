@@ -81,11 +81,11 @@ fn closed_profiles(inifile: &InifileConfig, profiles: &SessionProfiles) -> Vec<P
 
 /// Checks the file of `my-cookie-file`, which contains the first AUTHID of clients.
 fn preset_file(path: &Path) -> Option<Problem> {
-    let text = match load::read(path) {
-        Ok(file) => file.text,
+    let bytes = match load::read_bytes(path) {
+        Ok(bytes) => bytes,
         Err(problem) => return Some(*problem),
     };
-    if AuthIdConfig::preset_in(&text).is_none() {
+    if AuthIdConfig::preset_in(&bytes).is_none() {
         let text = "there is no AUTHID in this file; put one into a line of its own";
         return Some(Problem::wrong_setting(path, text));
     }

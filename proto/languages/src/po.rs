@@ -59,7 +59,7 @@ impl Entry {
 pub(crate) fn parse(bytes: &[u8]) -> File {
     let mut file = File::default();
     let mut block = Block::default();
-    let text = decode(bytes).replace("\r\n", "\n");
+    let text = encoding::decode(bytes).replace("\r\n", "\n");
     for (number, line) in (1..).zip(text.split(['\n', '\r']).map(str::trim)) {
         let begins_entry = line.is_empty()
             || line.starts_with('#')
@@ -164,18 +164,4 @@ impl File {
 /// Empty for a line that continues a text.
 fn keyword_of(line: &str) -> &str {
     line.split([' ', '\t', '"']).next().unwrap_or_default()
-}
-
-/// Editors on Windows also save as UTF-16. Bytes in a code page become replacement characters, since nothing tells which it is.
-fn decode(bytes: &[u8]) -> String {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(
-            rest.as_chunks().0.iter().copied().map(unit),
-        ))
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
-    }
 }
