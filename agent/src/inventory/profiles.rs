@@ -107,6 +107,7 @@ mod tests {
             include_str!("../../../tests/data/released/d12844eb/agent-state/profiles"),
             include_str!("../../../tests/data/released/5d7334f9/agent-state/profiles"),
             include_str!("../../../tests/data/released/46f98cf0/agent-state/profiles"),
+            include_str!("../../../tests/data/released/1fef7a42/agent-state/profiles"),
         ] {
             let folder = tempfile::tempdir().unwrap();
             let file = folder.path().join("profiles");

@@ -128,5 +128,9 @@ mod tests {
             (notice.user.as_str(), notice.time),
             ("alice", 1_800_416_684)
         );
+
+        let stored = read(file.replace("5f1e0168", "1fef7a42").as_ref()).unwrap();
+        let notice = Notice::from_wire(&stored.notices[0]).unwrap();
+        assert_eq!((notice.time, &*notice.message), (1_801_229_936, "New disks"));
     }
 }

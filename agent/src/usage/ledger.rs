@@ -299,6 +299,7 @@ mod tests {
         for released in [
             include_str!("../../../tests/data/released/d12844eb/agent-state/usage"),
             include_str!("../../../tests/data/released/46f98cf0/agent-state/usage"),
+            include_str!("../../../tests/data/released/1fef7a42/agent-state/usage"),
         ] {
             assert_eq!(Ledger::parse(released).to_text(), released);
         }

@@ -43,7 +43,7 @@ use crate::operator_service::events::ReplicaClients;
 use crate::operator_service::health::OwnHealth;
 use crate::placement::PlacementKey;
 use crate::process::Phase;
-use crate::requests::FarmServices;
+use crate::requests::{FarmServices, Searches};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::history::History;
 use crate::telemetry::log::Log;

@@ -32,8 +32,7 @@ pub(super) async fn of(config: &AuthIdConfig) -> Option<Secret> {
 fn read(path: &Path) -> io::Result<Option<Secret>> {
     let mut text = Vec::new();
     File::open(path)?.take(MAX_BYTES).read_to_end(&mut text)?;
-    let preset = AuthIdConfig::preset_in(&text);
-    Ok(preset.map(|preset| Secret::new(preset.to_owned())))
+    Ok(AuthIdConfig::preset_in(&text).map(Secret::new))
 }
 
 /// The packaged file has some lines of comment and one value.

@@ -302,6 +302,9 @@ mod tests {
             Vec::from_iter(parse(text).into_keys()),
             ["broker1", "s1"].map(node)
         );
+        let text = include_str!("../../../tests/data/released/1fef7a42/broker-state/servers");
+        let is_drained = Vec::from_iter(parse(text).into_values().map(|server| server.drained));
+        assert_eq!(is_drained, [true, false]);
     }
 
     #[test]

@@ -41,6 +41,7 @@ fn released(version: &str) -> (TempDir, Clock, ManualClock) {
     let here = tempfile::tempdir().unwrap();
     copy(&data.join(version), &here.path().join("data"));
     let seconds = match version {
+        "1fef7a42" => 1_799_501_970,
         "46f98cf0" => 1_799_089_200,
         "5d7334f9" => 1_798_863_660,
         "d12844eb" => 1_798_688_700,
@@ -118,6 +119,15 @@ fn released_revocation_and_key_holders_are_read_and_survive_a_promotion() {
 }
 
 #[test]
+fn server_that_the_last_release_has_revoked_stays_revoked() {
+    let (here, ..) = released("1fef7a42");
+    let path = |name| here.path().join("data").join(name);
+    assert_eq!(Vec::from_iter(key_holders(&path("ca")).unwrap()), ["broker1"]);
+    let departed = departed_servers(&path("identities/broker")).unwrap();
+    assert_eq!(Vec::from_iter(departed.into_keys()), ["s1"]);
+}
+
+#[test]
 fn released_ca_has_all_its_members() {
     for (version, expected) in [
         (
@@ -145,6 +155,7 @@ fn released_ca_has_all_its_members() {
             "46f98cf0",
             "agent/broker1 broker/broker1 broker/broker2 operator/broker1 operator/broker2 auth/broker1 auth/broker2",
         ),
+("1fef7a42", "agent/broker1 broker/broker1 operator/broker1 auth/broker1"),
     ] {
         let (here, clock, _) = released(version);
         let ca = here.path().join("data/ca");
@@ -250,6 +261,10 @@ fn released_certificates_work_until_they_expire() {
         ("46f98cf0", "spare-identities/auth", 30),
         ("46f98cf0", "spare-identities/broker", 30),
         ("46f98cf0", "spare-identities/operator", 90),
+("1fef7a42", "identities/agent", 30),
+("1fef7a42", "identities/auth", 30),
+("1fef7a42", "identities/broker", 30),
+("1fef7a42", "identities/operator", 90),
     ] {
         let (here, clock, manual_clock) = released(version);
         let dir = here.path().join("data").join(member);

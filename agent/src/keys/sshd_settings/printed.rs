@@ -224,7 +224,7 @@ mod tests {
             let own = std::fs::read_to_string(own).unwrap();
             assert_eq!(Vec::from_iter(added_files(&own)), [requested[0].as_str()]);
         }
-        for version in ["5d7334f9", "46f98cf0"] {
+        for version in ["5d7334f9", "46f98cf0", "1fef7a42"] {
             let own = format!("{data}/{version}/written-on-server/01-x2gobroker.conf");
             let own = std::fs::read_to_string(own).unwrap();
             assert_eq!(

@@ -121,6 +121,7 @@ mod tests {
             &include_bytes!("../../../../tests/data/released/d12844eb/broker-state/sessions")[..],
             include_bytes!("../../../../tests/data/released/5d7334f9/broker-state/sessions"),
             include_bytes!("../../../../tests/data/released/46f98cf0/broker-state/sessions"),
+            include_bytes!("../../../../tests/data/released/1fef7a42/broker-state/sessions"),
         ] {
             assert_eq!(
                 StoredSessions::from_bytes(released).unwrap().to_bytes(),

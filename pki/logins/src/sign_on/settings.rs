@@ -335,6 +335,11 @@ mod tests {
         assert_eq!(settings.acr, ["strong"]);
         let (_comment, values) = text.split_once('\n').unwrap();
         assert_eq!(settings.to_toml().unwrap(), values);
+
+        let text = include_str!("../../../../tests/data/released/1fef7a42/sign-on.toml");
+        let settings = SignOnSettings::parse(text).unwrap().unwrap();
+        let (_comment, values) = text.split_once('\n').unwrap();
+        assert_eq!(settings.to_toml().unwrap(), values);
     }
 
     #[test]

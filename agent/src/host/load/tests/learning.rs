@@ -10,7 +10,7 @@ use runtime::Clock;
 
 use super::{Root, time, user};
 use crate::host::load::{
-    GroupMemory, GroupSample, HostMemory, LoadMonitor, Meter, NEEDS_FILE, Sample, SampleReader,
+    GroupMemory, GroupSample, HostMemory, LoadMonitor, Meter, NEEDS_FILE, Needs, Sample, SampleReader,
 };
 use crate::inventory::{LiveSession, Measurement};
 
@@ -183,4 +183,11 @@ fn memory_that_is_short_for_five_minutes_is_a_problem() {
     );
     assert_eq!(shortage(11, &full), Some(problem));
     assert_eq!(shortage(12, &full[1..]), None);
+}
+
+#[test]
+fn released_needs_are_read_whole() {
+    let released = include_str!("../../../../../tests/data/released/1fef7a42/agent-state/needs");
+    let (needs, n_skipped) = Needs::parse(released);
+    assert_eq!((needs.to_string().as_str(), n_skipped), (released, 0));
 }

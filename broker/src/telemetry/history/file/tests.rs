@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -175,4 +176,22 @@ fn flood_stays_within_the_bound_and_displaces_nobody_else() {
     };
     let found = [next.find(&of_ann), next.attempts_of("ann", Some("ann"), 20)].concat();
     assert_eq!(found, expected[1..]);
+}
+
+#[test]
+fn released_history_is_read_whole() {
+    let released = include_str!("../../../../../tests/data/released/1fef7a42/broker-state/history");
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("history");
+    fs::write(&path, released).unwrap();
+    let history = broker(0);
+    HistoryFile::open(history.clone(), folder.path()).unwrap().save();
+    let user = "u2777127323";
+    let attempts = history.attempts_of(user, Some(user), 20);
+    let kinds = Vec::from_iter(attempts.iter().map(proto::operator::Event::kind));
+    assert_eq!(kinds, [EventKind::Login, EventKind::Login, EventKind::Denial]);
+    assert!(history.find(&EventsRequest::default())[2].is_placement);
+    let stored = fs::read_to_string(&path).unwrap();
+    let [stored, released] = [&*stored, released].map(|text| BTreeSet::from_iter(text.lines()));
+    assert_eq!(stored, released);
 }
