@@ -2,15 +2,21 @@
 //!
 //! The simulation computes what each kernel would report. From there on, it runs the product's code: the agent's meter, the
 //! message on the wire, and the broker's estimates and placement. The same logins are also placed by three baselines.
+//! [`weeks`] does the same over several days.
 
+mod farm;
 mod host;
 mod morning;
 mod policy;
+mod session;
+mod week;
+mod weeks;
 
 use std::ops::Range;
 
+use farm::Agents;
 use morning::{Day, Morning};
-use policy::{Agents, Policy, count_without_room};
+use policy::{Policy, count_without_room};
 
 /// A farm of each size for each seed.
 #[derive(Clone, Debug)]
@@ -87,7 +93,10 @@ fn classes_that_grow_late_find_room() {
 
 #[test]
 fn large_server_is_used() {
-    check(&FEW, &[Day::OneLargeServer, Day::OneLargeServerWithBounds]);
+    check(
+        &FEW,
+        &[Day::OneLargeServer, Day::OneLargeServerInCommonProfile],
+    );
 }
 
 #[test]
@@ -98,6 +107,11 @@ fn light_and_heavy_profiles_find_room() {
 #[test]
 fn jobs_and_suspended_sessions_keep_their_room() {
     check(&FEW, &[Day::Jobs, Day::Suspended]);
+}
+
+#[test]
+fn servers_with_few_usable_cores_get_few_sessions() {
+    check(&FEW, &[Day::FewCores]);
 }
 
 #[test]

@@ -109,8 +109,8 @@ mod tests {
             ("5d7334f9/broker-state", 1_798_863_496_010),
             ("46f98cf0/agent-state", 1_799_089_123_479),
             ("46f98cf0/broker-state", 1_799_089_118_504),
-("1fef7a42/agent-state", 1_799_501_824_738),
-("1fef7a42/broker-state", 1_799_501_812_789),
+            ("1fef7a42/agent-state", 1_799_501_824_738),
+            ("1fef7a42/broker-state", 1_799_501_812_789),
         ] {
             let dir = tempfile::tempdir().unwrap();
             std::fs::copy(format!("{released}/{state}/{FILE}"), dir.path().join(FILE)).unwrap();

@@ -148,8 +148,14 @@ mod tests {
             assert_eq!(drain.deadline, Some(Deadline { at, action }));
         }
         let drain = load(&Path::new(released).join("1fef7a42/agent-state/drain")).unwrap();
-        let deadline = Deadline { at: 1_801_229_936, action: AtDeadline::Suspend };
-        assert_eq!((&*drain.reason, &*drain.message, drain.deadline), ("disks", "New disks", Some(deadline)));
+        let deadline = Deadline {
+            at: 1_801_229_936,
+            action: AtDeadline::Suspend,
+        };
+        assert_eq!(
+            (&*drain.reason, &*drain.message, drain.deadline),
+            ("disks", "New disks", Some(deadline))
+        );
         let drain = load(&Path::new(released).join("5f1e0168/agent-state/drain")).unwrap();
         let deadline = Deadline {
             at: 1_800_253_523,

@@ -131,6 +131,9 @@ mod tests {
 
         let stored = read(file.replace("5f1e0168", "1fef7a42").as_ref()).unwrap();
         let notice = Notice::from_wire(&stored.notices[0]).unwrap();
-        assert_eq!((notice.time, &*notice.message), (1_801_229_936, "New disks"));
+        assert_eq!(
+            (notice.time, &*notice.message),
+            (1_801_229_936, "New disks")
+        );
     }
 }

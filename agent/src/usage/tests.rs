@@ -295,10 +295,17 @@ fn released_beginning_of_the_history_is_read() {
 
 #[test]
 fn usage_of_the_last_release_is_read() {
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/released/1fef7a42/agent-state");
-    let read = History::new(&data).read(1_799_452_800..1_799_539_200).unwrap();
+    let data =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/released/1fef7a42/agent-state");
+    let read = History::new(&data)
+        .read(1_799_452_800..1_799_539_200)
+        .unwrap();
     let mut expected = Periods::new(1_799_452_800..1_799_539_200);
     expected.add("u2777127323", "farm", 1_799_501_914..1_799_501_947);
-    let expected = UsageResponse { begin: Some(1_799_501_824), complete_until: read.complete_until, ..expected.into() };
+    let expected = UsageResponse {
+        begin: Some(1_799_501_824),
+        complete_until: read.complete_until,
+        ..expected.into()
+    };
     assert_eq!(read, expected);
 }

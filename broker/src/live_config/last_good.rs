@@ -216,7 +216,7 @@ mod tests {
             ("d12844eb", "", "desk"),
             ("5d7334f9", "", "desk"),
             ("46f98cf0", "", "cad farm"),
-("1fef7a42", "", "farm"),
+            ("1fef7a42", "", "farm"),
         ] {
             let state = Path::new(RELEASED).join(version).join("broker-state");
             let copies = LastGood::of_broker(&state, site);

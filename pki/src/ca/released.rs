@@ -122,7 +122,10 @@ fn released_revocation_and_key_holders_are_read_and_survive_a_promotion() {
 fn server_that_the_last_release_has_revoked_stays_revoked() {
     let (here, ..) = released("1fef7a42");
     let path = |name| here.path().join("data").join(name);
-    assert_eq!(Vec::from_iter(key_holders(&path("ca")).unwrap()), ["broker1"]);
+    assert_eq!(
+        Vec::from_iter(key_holders(&path("ca")).unwrap()),
+        ["broker1"]
+    );
     let departed = departed_servers(&path("identities/broker")).unwrap();
     assert_eq!(Vec::from_iter(departed.into_keys()), ["s1"]);
 }
@@ -155,7 +158,10 @@ fn released_ca_has_all_its_members() {
             "46f98cf0",
             "agent/broker1 broker/broker1 broker/broker2 operator/broker1 operator/broker2 auth/broker1 auth/broker2",
         ),
-("1fef7a42", "agent/broker1 broker/broker1 operator/broker1 auth/broker1"),
+        (
+            "1fef7a42",
+            "agent/broker1 broker/broker1 operator/broker1 auth/broker1",
+        ),
     ] {
         let (here, clock, _) = released(version);
         let ca = here.path().join("data/ca");
@@ -261,10 +267,10 @@ fn released_certificates_work_until_they_expire() {
         ("46f98cf0", "spare-identities/auth", 30),
         ("46f98cf0", "spare-identities/broker", 30),
         ("46f98cf0", "spare-identities/operator", 90),
-("1fef7a42", "identities/agent", 30),
-("1fef7a42", "identities/auth", 30),
-("1fef7a42", "identities/broker", 30),
-("1fef7a42", "identities/operator", 90),
+        ("1fef7a42", "identities/agent", 30),
+        ("1fef7a42", "identities/auth", 30),
+        ("1fef7a42", "identities/broker", 30),
+        ("1fef7a42", "identities/operator", 90),
     ] {
         let (here, clock, manual_clock) = released(version);
         let dir = here.path().join("data").join(member);

@@ -11,7 +11,8 @@ use proto::{
     Version, v1,
 };
 
-use super::morning::{Machine, SYSTEM_MEMORY, Session};
+use super::morning::{Machine, SYSTEM_MEMORY};
+use super::session::Session;
 
 pub(super) struct Host<'m> {
     pub(super) node: NodeId,
@@ -19,6 +20,8 @@ pub(super) struct Host<'m> {
     /// Including those that are only reserved so far.
     guests: Vec<Guest<'m>>,
     cpu_times: CpuTimes,
+    /// Of `user.slice`.
+    cpu_seconds: f64,
     measured_at: f64,
     meter: Meter,
     measurement: Measurement,
@@ -34,23 +37,6 @@ struct Guest<'m> {
 }
 
 impl Session {
-    pub(super) fn user(&self) -> Username {
-        Username::parse(&format!("user{}", self.number)).unwrap()
-    }
-
-    pub(super) fn profile_id(&self) -> SessionProfileId {
-        SessionProfileId::parse(&format!("{:?}", self.profile)).unwrap()
-    }
-
-    /// Returns its memory and CPU demand.
-    fn need(&self, now: f64) -> (f64, f64) {
-        if now >= self.grows_at {
-            (self.memory, self.cpu)
-        } else {
-            (self.memory.min(0.5), self.cpu.min(0.1))
-        }
-    }
-
     /// None until the client has started it.
     fn age(&self, now: f64) -> Option<Duration> {
         Duration::try_from_secs_f64(now - self.login_at - START_LAG).ok()
@@ -77,6 +63,7 @@ impl<'m> Host<'m> {
             machine,
             guests: Vec::new(),
             cpu_times: CpuTimes::default(),
+            cpu_seconds: 0.0,
             measured_at: -4.0 * 3600.0,
             meter: Meter::default(),
             measurement: Measurement::default(),
@@ -105,7 +92,14 @@ impl<'m> Host<'m> {
         is_admitted
     }
 
+    /// Returns whether a session runs, or has ended since the last measurement.
+    pub(super) fn is_in_use(&self, now: f64) -> bool {
+        let mut sessions = self.guests.iter().map(|guest| guest.session);
+        sessions.any(|session| session.is_running(now) || session.end() <= now)
+    }
+
     pub(super) fn measure(&mut self, now: f64) {
+        self.guests.retain(|guest| guest.session.end() > now);
         let sample = self.sample(now);
         let live = |guest: &Guest<'_>| {
             let age = guest.session.age(now)?;
@@ -114,7 +108,10 @@ impl<'m> Host<'m> {
                 user: guest.user.clone(),
                 profile: Some(guest.profile.clone()),
                 age,
-                active: guest.session.suspended.is_none().then_some(age),
+                active: guest
+                    .session
+                    .is_running(now)
+                    .then(|| Duration::from_secs_f64(guest.session.connected(now)).min(age)),
             })
         };
         let sessions = Vec::from_iter(self.guests.iter().filter_map(live));
@@ -151,7 +148,7 @@ impl<'m> Host<'m> {
         for Guest { session, .. } in &self.guests {
             match session.age(now) {
                 None => counts.reserved += 1,
-                Some(_) if session.suspended.is_some() => counts.suspended += 1,
+                Some(_) if !session.is_running(now) => counts.suspended += 1,
                 Some(age) => {
                     counts.active += 1;
                     counts.recently_started += u32::from(age.as_secs() < 30);
@@ -170,7 +167,7 @@ impl<'m> Host<'m> {
         let in_ram = |it: &Session| it.need(now).0 * (1.0 - it.suspended.unwrap_or(0.0));
         let wanted_memory: f64 = started.iter().map(|guest| in_ram(guest.session)).sum();
         let wanted_cpu: f64 = started.iter().map(|guest| guest.session.need(now).1).sum();
-        let wanted_cpu = wanted_cpu + machine.jobs;
+        let wanted_cpu = wanted_cpu + machine.jobs_at(now);
         // The shares of these wishes that are granted.
         let memory_share = 1.0 / (wanted_memory / machine.memory_for_users()).max(1.0);
         let cpu_share = 1.0 / (wanted_cpu / machine.capacity()).max(1.0);
@@ -178,7 +175,8 @@ impl<'m> Host<'m> {
         let cores = f64::from(machine.cores);
         let busy_cores = wanted_cpu * cpu_share / machine.speed();
         self.cpu_times.total += 100.0 * cores * seconds;
-        self.cpu_times.idle += 100.0 * (cores - busy_cores) * seconds;
+        self.cpu_times.idle += 100.0 * (cores - machine.stolen - busy_cores) * seconds;
+        self.cpu_seconds += busy_cores * seconds;
         let group = |cpu_seconds, resident, swapped, limit: Option<f64>| GroupSample {
             cpu_time: Some(Duration::from_secs_f64(cpu_seconds)),
             core_limit: None,
@@ -215,7 +213,10 @@ impl<'m> Host<'m> {
             pressure_cpu: Some(waiting.max(0.75 * f64::from(machine.has_throttled_user))),
             pressure_memory: Some(if memory_share < 1.0 { 0.4 } else { 0.0 }),
             root: GroupSample::default(),
-            all_users: group(0.0, resident, swapped, machine.memory_limit),
+            all_users: GroupSample {
+                core_limit: machine.core_limit,
+                ..group(self.cpu_seconds, resident, swapped, machine.memory_limit)
+            },
             users,
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! Memory is in 10^9 bytes, CPU in reference cores, and time in seconds from the first login.
 
-use broker::placement::CapacityBounds;
+use std::ops::Range;
 
+use super::session::{Curve, Profile, Session};
 use crate::rng::Rng;
 
 /// A kind of morning. Its logins fill the farm to a share of what it can hold.
@@ -19,21 +20,16 @@ pub(super) enum Day {
     ClassInCommonProfile,
     /// A new class on a farm that has one server of several times the size of the others.
     OneLargeServer,
-    /// The same farm with a class in the common profile. The operator has set `max-server-cores` and `max-server-memory`.
-    OneLargeServerWithBounds,
+    /// The same farm with a class in the common profile.
+    OneLargeServerInCommonProfile,
     /// Light users may use all servers. Heavy users need 16 GB, and may use only some.
     LightAndHeavy,
     /// Users have left jobs running, in suspended sessions and over SSH. Cores are the scarce resource.
     Jobs,
     /// Some servers are full of suspended sessions, which are partly in swap. Their users come back after the new ones.
     Suspended,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Profile {
-    Desktop,
-    Class,
-    Heavy,
+    /// A quota on `user.slice`, or the hypervisor, takes most cores of some servers. A class needs mostly cores.
+    FewCores,
 }
 
 #[derive(Clone, Debug)]
@@ -45,8 +41,13 @@ pub(super) struct Machine {
     pub(super) memory_limit: Option<f64>,
     /// Whether one user's threads wait at a `CPUQuota`, which the kernel counts as pressure.
     pub(super) has_throttled_user: bool,
-    /// The CPU demand of jobs outside all sessions.
+    /// `CPUQuota` of `user.slice`, in cores.
+    pub(super) core_limit: Option<f64>,
+    /// The cores that the hypervisor withholds.
+    pub(super) stolen: f64,
+    /// The CPU demand of jobs outside all sessions, and when they run.
     pub(super) jobs: f64,
+    pub(super) job_times: Vec<Range<f64>>,
     pub(super) takes_heavy: bool,
     /// The sessions that are there before the first login.
     pub(super) residents: Vec<Session>,
@@ -54,26 +55,11 @@ pub(super) struct Machine {
     pub(super) yesterday: Vec<Session>,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Session {
-    /// Identifies its user.
-    pub(super) number: usize,
-    pub(super) profile: Profile,
-    pub(super) login_at: f64,
-    /// Until then, it is an idle desktop.
-    pub(super) grows_at: f64,
-    pub(super) memory: f64,
-    pub(super) cpu: f64,
-    /// None if it runs. Otherwise, the share of its memory that is in swap.
-    pub(super) suspended: Option<f64>,
-}
-
 #[derive(Debug)]
 pub(super) struct Morning {
     pub(super) machines: Vec<Machine>,
     /// Sorted by time.
     pub(super) logins: Vec<Session>,
-    pub(super) bounds: CapacityBounds,
     /// The time between two measurements of the agents. It is longer than in reality, to save time.
     pub(super) interval: f64,
 }
@@ -96,27 +82,50 @@ struct Generator {
 }
 
 impl Day {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Slow,
         Self::NewClass,
         Self::KnownClass,
         Self::ClassInCommonProfile,
         Self::OneLargeServer,
-        Self::OneLargeServerWithBounds,
+        Self::OneLargeServerInCommonProfile,
         Self::LightAndHeavy,
         Self::Jobs,
         Self::Suspended,
+        Self::FewCores,
     ];
 }
 
 impl Machine {
+    pub(super) fn new((cores, memory): (u32, f64), mhz: u32) -> Self {
+        Self {
+            cores,
+            mhz,
+            memory,
+            memory_limit: None,
+            has_throttled_user: false,
+            core_limit: None,
+            stolen: 0.0,
+            jobs: 0.0,
+            job_times: Vec::from([f64::MIN..f64::MAX]),
+            takes_heavy: true,
+            residents: Vec::new(),
+            yesterday: Vec::new(),
+        }
+    }
+
+    pub(super) fn jobs_at(&self, now: f64) -> f64 {
+        self.jobs * f64::from(self.job_times.iter().any(|time| time.contains(&now)))
+    }
+
     /// Returns the memory that sessions can have.
     pub(super) fn memory_for_users(&self) -> f64 {
         self.memory_limit.unwrap_or(self.memory - SYSTEM_MEMORY)
     }
 
     pub(super) fn capacity(&self) -> f64 {
-        f64::from(self.cores) * self.speed()
+        let cores = f64::from(self.cores) - self.stolen;
+        self.core_limit.map_or(cores, |limit| limit.min(cores)) * self.speed()
     }
 
     pub(super) fn speed(&self) -> f64 {
@@ -145,13 +154,6 @@ impl Morning {
         Self {
             machines: farm.machines,
             logins,
-            bounds: match day {
-                Day::OneLargeServerWithBounds => CapacityBounds {
-                    cores: 96,
-                    memory_mb: 768_000,
-                },
-                _ => CapacityBounds::default(),
-            },
             interval: (end / 100.0).max(10.0),
         }
     }
@@ -165,8 +167,8 @@ impl Generator {
     fn add_machines(&mut self, day: Day, n_servers: usize) {
         for number in 0..n_servers {
             let (cores, memory) = match (day, number) {
-                (Day::OneLargeServer | Day::OneLargeServerWithBounds, 0) => (96, 768.0),
-                (Day::OneLargeServer | Day::OneLargeServerWithBounds, _) => {
+                (Day::OneLargeServer | Day::OneLargeServerInCommonProfile, 0) => (96, 768.0),
+                (Day::OneLargeServer | Day::OneLargeServerInCommonProfile, _) => {
                     SIZES[self.rng.below(4)]
                 }
                 // Every farm has a server for heavy users.
@@ -174,17 +176,18 @@ impl Generator {
                 _ => SIZES[self.rng.below(SIZES.len())],
             };
             let is_limited = number > 0 && self.rng.unit() < 0.1;
-            let machine = Machine {
-                cores,
-                mhz: 2000 + 100 * self.rng.below(12) as u32,
-                memory,
-                memory_limit: is_limited.then_some(memory / 2.0),
-                has_throttled_user: self.rng.unit() < 0.1,
-                jobs: 0.0,
-                takes_heavy: number == 0 || self.rng.unit() < 0.7,
-                residents: Vec::new(),
-                yesterday: Vec::new(),
-            };
+            let mut machine = Machine::new((cores, memory), 2000 + 100 * self.rng.below(12) as u32);
+            machine.memory_limit = is_limited.then_some(memory / 2.0);
+            machine.has_throttled_user = self.rng.unit() < 0.1;
+            machine.takes_heavy = number == 0 || self.rng.unit() < 0.7;
+            if day == Day::FewCores && number % 2 == 1 {
+                let cores = f64::from(cores);
+                machine.core_limit =
+                    (self.rng.unit() < 0.7).then(|| self.between(0.15, 0.6) * cores);
+                if machine.core_limit.is_none() || self.rng.unit() < 0.5 {
+                    machine.stolen = self.between(0.5, 0.85) * cores;
+                }
+            }
             self.machines.push(machine);
         }
     }
@@ -214,9 +217,11 @@ impl Generator {
         self.n_users += 1;
         Session {
             number: self.n_users,
+            user: self.n_users,
             profile: group.profile,
             login_at,
-            grows_at: login_at + grows_after,
+            visits: Vec::from([login_at..f64::MAX]),
+            curve: Curve::Step(grows_after),
             memory: group.memory * self.rng.logn(median, group.spread),
             cpu: group.cpu * self.rng.logn(median, group.spread),
             suspended: None,
@@ -299,7 +304,7 @@ impl Generator {
                 }
                 self.wave(class, 1.0, 120.0)
             }
-            Day::ClassInCommonProfile | Day::OneLargeServerWithBounds => {
+            Day::ClassInCommonProfile | Day::OneLargeServerInCommonProfile => {
                 let size = self.between(4.0, 8.0);
                 let class = self.group(Profile::Desktop, size, 0.1);
                 self.wave(class, 1.0, 120.0)
@@ -313,13 +318,14 @@ impl Generator {
                 logins.extend(self.wave(desktop, 1.0 - part, 900.0));
                 logins
             }
-            Day::Jobs => {
+            Day::Jobs | Day::FewCores => {
                 let computing = Group {
                     profile: Profile::Class,
                     cpu: 4.0 * desktop.cpu,
                     ..desktop
                 };
-                self.wave(computing, 1.0, 1800.0)
+                let seconds = if day == Day::Jobs { 1800.0 } else { 120.0 };
+                self.wave(computing, 1.0, seconds)
             }
         }
     }
@@ -336,7 +342,7 @@ impl Generator {
 }
 
 /// Cores and memory of the desktop servers that several universities have published, the small ones first.
-const SIZES: [(u32, f64); 10] = [
+pub(super) const SIZES: [(u32, f64); 10] = [
     (4, 16.0),
     (8, 32.0),
     (8, 48.0),

@@ -215,7 +215,10 @@ fn released_addresses_are_read_whole() {
             include_str!("../../../../tests/data/released/46f98cf0/broker-state/known-addresses"),
             1_799_089_200_000,
         ),
-(include_str!("../../../../tests/data/released/1fef7a42/broker-state/known-addresses"), 1_799_501_970_000),
+        (
+            include_str!("../../../../tests/data/released/1fef7a42/broker-state/known-addresses"),
+            1_799_501_970_000,
+        ),
     ] {
         let mut failures = failures();
         failures.add_known(text);

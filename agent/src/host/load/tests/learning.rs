@@ -10,7 +10,8 @@ use runtime::Clock;
 
 use super::{Root, time, user};
 use crate::host::load::{
-    GroupMemory, GroupSample, HostMemory, LoadMonitor, Meter, NEEDS_FILE, Needs, Sample, SampleReader,
+    GroupMemory, GroupSample, HostMemory, LoadMonitor, Meter, NEEDS_FILE, Needs, Sample,
+    SampleReader,
 };
 use crate::inventory::{LiveSession, Measurement};
 

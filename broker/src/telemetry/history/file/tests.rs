@@ -185,11 +185,16 @@ fn released_history_is_read_whole() {
     let path = folder.path().join("history");
     fs::write(&path, released).unwrap();
     let history = broker(0);
-    HistoryFile::open(history.clone(), folder.path()).unwrap().save();
+    HistoryFile::open(history.clone(), folder.path())
+        .unwrap()
+        .save();
     let user = "u2777127323";
     let attempts = history.attempts_of(user, Some(user), 20);
     let kinds = Vec::from_iter(attempts.iter().map(proto::operator::Event::kind));
-    assert_eq!(kinds, [EventKind::Login, EventKind::Login, EventKind::Denial]);
+    assert_eq!(
+        kinds,
+        [EventKind::Login, EventKind::Login, EventKind::Denial]
+    );
     assert!(history.find(&EventsRequest::default())[2].is_placement);
     let stored = fs::read_to_string(&path).unwrap();
     let [stored, released] = [&*stored, released].map(|text| BTreeSet::from_iter(text.lines()));
