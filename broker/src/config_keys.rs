@@ -171,8 +171,8 @@ const MESH: &[KeyDoc] = &[
     key("listen", "address[:port]", "[::]:7465", "Address to listen on for connections from other farm members. [::] means all addresses, and 0.0.0.0 all IPv4 addresses."),
     key("advertise", "address[:port]", "the address of listen, or else the current source address of the route to the seeds or other members", "Address that other members connect to."),
     key("seeds", "list of hosts", "", "Other brokers of the farm, in addition to those that the CA lists and those that this broker has seen. Needed only if this host's certificate was copied by hand, or if brokers use another port or are behind NAT."),
-    key("max-server-cores", "number", "512", "Number of CPU cores in the largest X2Go server. Higher values reported by an agent are capped at this number. Unless you change this key, the largest server counts like the second largest for its share of a burst of logins."),
-    key("max-server-memory", "GB", "8000", "Memory size of the largest X2Go server. It may have a unit, as in 768GB or 1.5TiB. Higher values reported by an agent are capped at this size. The rule for shares is the same as for max-server-cores."),
+    key("max-server-cores", "number", "512", "The most CPU cores that an X2Go server is believed to have. Higher values reported by an agent are capped at this number."),
+    key("max-server-memory", "GB", "8000", "The most memory that an X2Go server is believed to have. It may have a unit, as in 768GB or 1.5TiB. Higher values reported by an agent are capped at this size."),
     key("state-directory", "path", DEFAULT_STATE_DIRECTORY, "Directory for persistent state."),
     key("gossip", "lan or local", "lan", "Gossip timing. Use local only for tests on a single machine."),
 ];

@@ -10,7 +10,7 @@
 //! * [`PlacementKey`]: selects eight candidates per user, weighted by capacity. All replicas find
 //!   the same candidates. Different users have different candidates, so that concurrent logins
 //!   don't all choose the same server.
-//! * [`Score`]: compares the candidates by their load once all young sessions have grown. [`Estimates`] says what the
+//! * [`Score`]: compares the candidates by their load once all sessions have grown. [`Estimates`] says what the
 //!   sessions of each profile will need.
 //! * [`CapacityBounds`] and a limit relative to the other servers: no server gets all sessions by
 //!   reporting a wrong load.

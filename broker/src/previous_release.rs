@@ -2,6 +2,7 @@
 //! [`runtime::OLDEST_MEMBER`] rises.
 
 use proto::operator::{Event, EventKind};
+use proto::{ProfileDemand, Resources};
 
 /// Without it, `doctor` would make up problems from the states of servers.
 pub(crate) const KNOWS_PROBLEMS: bool = true;
@@ -32,4 +33,11 @@ pub(crate) fn with_kind(mut event: Event) -> Event {
         });
     }
     event
+}
+
+/// Returns the mean and the number of the users in the report of an agent that does not list them.
+pub(crate) fn untagged_users(row: &ProfileDemand) -> Option<(Resources, u32)> {
+    row.users
+        .is_empty()
+        .then_some((row.typical, row.measured_users))
 }

@@ -4,7 +4,7 @@ use std::iter::Sum;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use crate::v1::Resources;
+pub use crate::v1::{Resources, Stage};
 use crate::{SessionProfileId, v1};
 
 /// One server's report on the profiles that it runs or has lately run, at most [`MAX_DEMAND_PROFILES`].
@@ -25,8 +25,27 @@ pub struct ProfileDemand {
     pub largest: Resources,
     /// The number of users whose grown sessions were measured, at most [`MAX_MEASURED_USERS`].
     pub measured_users: u32,
-    /// The [`robust_mean`] of these users.
+    /// The mean of these users. No millicores if their CPU demand is unknown.
     pub typical: Resources,
+    /// Each of these users. Empty if the agent has the previous release.
+    pub users: Vec<MeasuredUser>,
+    /// The sessions that are no longer young, by their [`stage_at`]. Missing stages have none.
+    pub stages: Vec<Stage>,
+}
+
+/// What the last session of one user has needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MeasuredUser {
+    /// The same for a user on all servers. Many accounts share each value, so it names nobody.
+    pub tag: u8,
+    /// The memory that it reached, and its mean CPU demand. No millicores if that is unknown.
+    pub need: Resources,
+}
+
+/// Returns the index of the stage of a session with this age. None while it is young, and [`N_STAGES`] after the last one.
+pub fn stage_at(age: Duration) -> Option<usize> {
+    (age >= GROWTH_TIME)
+        .then(|| STAGE_ENDS.partition_point(|hours| age.as_secs_f64() >= hours * 3600.0))
 }
 
 impl Resources {
@@ -61,14 +80,45 @@ impl Resources {
             millicores: self.millicores.max(other.millicores),
         }
     }
+}
 
-    /// Returns the [`robust_mean`] of each resource. Each sample has a weight.
-    pub fn robust_mean(samples: &[(Self, u32)]) -> Self {
-        let mean = |amount: fn(Self) -> f64| {
-            let values = samples.iter().map(|&(sample, n)| (amount(sample), n));
-            robust_mean(values).unwrap_or_default()
+/// The weighted mean of needs. One without millicores says nothing about CPU demand.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MeanNeed {
+    /// Each is a weighted sum, and the sum of the weights.
+    memory_gb: (f64, f64),
+    cores: (f64, f64),
+}
+
+impl MeanNeed {
+    pub fn add(&mut self, need: Resources, weight: u32) {
+        let add = |(sum, weights): (f64, f64), value: f64| {
+            (sum + value * f64::from(weight), weights + f64::from(weight))
         };
-        Self::from_gb_and_cores(mean(Self::memory_gb), mean(Self::cores))
+        self.memory_gb = add(self.memory_gb, need.memory_gb());
+        if need.millicores > 0 {
+            self.cores = add(self.cores, need.cores());
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.memory_gb.1 == 0.0
+    }
+
+    /// What is unknown is zero.
+    pub fn get(&self) -> Resources {
+        let mean = |(sum, weights): (f64, f64)| sum / weights.max(1.0);
+        Resources::from_gb_and_cores(mean(self.memory_gb), mean(self.cores))
+    }
+}
+
+impl FromIterator<(Resources, u32)> for MeanNeed {
+    fn from_iter<I: IntoIterator<Item = (Resources, u32)>>(needs: I) -> Self {
+        let mut mean = Self::default();
+        for (need, weight) in needs {
+            mean.add(need, weight);
+        }
+        mean
     }
 }
 
@@ -114,6 +164,10 @@ pub(crate) fn demand_to_wire(demand: &Demand) -> v1::Demand {
         largest: Some(row.largest),
         measured_users: row.measured_users,
         typical: Some(row.typical),
+        user_tags: row.users.iter().map(|user| user.tag).collect(),
+        user_memory_mb: row.users.iter().map(|user| user.need.memory_mb).collect(),
+        user_millicores: row.users.iter().map(|user| user.need.millicores).collect(),
+        stages: row.stages.clone(),
     };
     v1::Demand {
         profiles: demand.iter().map(to_wire).collect(),
@@ -130,6 +184,8 @@ pub(crate) fn demand_from_wire(wire: &v1::Demand) -> Demand {
         largest: row.largest.unwrap_or_default(),
         measured_users: row.measured_users.min(MAX_MEASURED_USERS),
         typical: row.typical.unwrap_or_default(),
+        users: users_from_wire(row),
+        stages: row.stages.iter().take(N_STAGES).copied().collect(),
     };
     let rows = wire.profiles.iter().take(MAX_DEMAND_PROFILES);
     let mut rows = Vec::from_iter(rows.map(from_wire));
@@ -138,8 +194,29 @@ pub(crate) fn demand_from_wire(wire: &v1::Demand) -> Demand {
     rows.into()
 }
 
+fn users_from_wire(row: &v1::ProfileDemand) -> Vec<MeasuredUser> {
+    let needs = row.user_memory_mb.iter().zip(&row.user_millicores);
+    let user = |(&tag, (&memory_mb, &millicores)): (&u8, (&u32, &u32))| MeasuredUser {
+        tag,
+        need: Resources {
+            memory_mb,
+            millicores,
+        },
+    };
+    let users = row.user_tags.iter().zip(needs).map(user);
+    users.take(MAX_MEASURED_USERS as usize).collect()
+}
+
 /// A session is young for this long after its start. By then, its user has usually started their programs.
 pub const GROWTH_TIME: Duration = Duration::from_secs(15 * 60);
+
+/// The ages in hours at which the stages end. They suit sessions that grow for minutes as well as for days. The later ones end
+/// at night, so that a day's growth is known the next morning.
+const STAGE_ENDS: [f64; N_STAGES] = [0.5, 1.0, 2.0, 4.0, 8.0, 18.0, 42.0, 66.0, 168.0];
+pub const N_STAGES: usize = 9;
+
+/// A session tells what its user needs once it has ended, or has passed this many stages: a class may load its data late.
+pub const EARLY_STAGES: usize = 3;
 
 /// The utilisation above which memory is short. The kernel needs the rest for its caches.
 pub const FULL_MEMORY: f64 = 0.95;
@@ -156,7 +233,7 @@ pub const MAX_MEASURED_USERS: u32 = 64;
 /// How far the most extreme value may be from the next one, as a factor.
 const MAX_STEP: f64 = 2.0;
 
-/// High enough that a minority of heavy users still raises the mean of their profile.
+/// High enough that a minority of servers with heavy users still raises the mean.
 const MAX_MEDIANS: f64 = 8.0;
 
 #[cfg(test)]
@@ -189,6 +266,10 @@ mod tests {
         let row = |n: usize| v1::ProfileDemand {
             profile: format!("p{n}"),
             measured_users: u32::MAX,
+            user_tags: vec![1; 999],
+            user_memory_mb: vec![1; 999],
+            user_millicores: vec![1; 999],
+            stages: vec![v1::Stage::default(); 999],
             ..v1::ProfileDemand::default()
         };
         let parse = |profiles| demand_from_wire(&v1::Demand { profiles });
@@ -199,6 +280,10 @@ mod tests {
         let repeated = parse([1, 2, 1, 1].map(row).into());
         let weights = Vec::from_iter(repeated.iter().map(|row| row.measured_users));
         assert_eq!(weights, [MAX_MEASURED_USERS; 2]);
+        assert_eq!(
+            (repeated[0].users.len(), repeated[0].stages.len()),
+            (64, super::N_STAGES)
+        );
     }
 
     proptest! {

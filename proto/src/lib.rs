@@ -52,8 +52,9 @@ pub use authservice::{
 pub use code::{Code, Severity, UnknownCode};
 pub use codec::Stored;
 pub use demand::{
-    Demand, FULL_MEMORY, GROWTH_TIME, MAX_DEMAND_PROFILES, MAX_MEASURED_USERS, ProfileDemand,
-    Resources, SHORTAGE_TIME, robust_mean,
+    Demand, EARLY_STAGES, FULL_MEMORY, GROWTH_TIME, MAX_DEMAND_PROFILES, MAX_MEASURED_USERS,
+    MeanNeed, MeasuredUser, N_STAGES, ProfileDemand, Resources, SHORTAGE_TIME, Stage, robust_mean,
+    stage_at,
 };
 pub use desktop::{Desktop, DesktopError, DesktopListing, MAX_DESKTOPS};
 pub use drain::{

@@ -350,6 +350,16 @@ mod tests {
                     largest: crate::Resources::from_gb_and_cores(5.0, 6.0),
                     measured_users: 7,
                     typical: crate::Resources::from_gb_and_cores(8.0, 9.0),
+                    users: vec![crate::MeasuredUser {
+                        tag: 10,
+                        need: crate::Resources::from_gb_and_cores(11.0, 12.0),
+                    }],
+                    stages: vec![crate::Stage {
+                        sessions: 13,
+                        grown_mb: 14,
+                        measured_sessions: 15,
+                        typical_mb: 16,
+                    }],
                 }]
                 .into(),
             ),

@@ -6,9 +6,7 @@ use std::hint::black_box;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use broker::placement::{
-    CapacityBounds, Context, Estimates, NewSession, Placement, PlacementKey, Server,
-};
+use broker::placement::{Context, Estimates, NewSession, Placement, PlacementKey, Server};
 use proto::Username;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, median, note};
 use tests::bench::simulated_agents::Server as Simulated;
@@ -48,7 +46,6 @@ fn measure(n_servers: usize, factor: f64) -> anyhow::Result<Duration> {
     let estimates = Estimates::from_states(&Vec::from_iter(&states));
     let context = Context {
         estimates: &estimates,
-        bounds: CapacityBounds::default(),
         key: PlacementKey::new(*b"the bench's key."),
     };
     median(N_ROUNDS, || {

@@ -247,6 +247,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "network",
             "frames",
             "socket",
+            "procfs",
             "program",
             "process",
             "board",

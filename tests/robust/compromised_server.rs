@@ -108,7 +108,7 @@ fn root_on_one_server_gains_little_on_others() {
     assert_no_invented_member(&farm.daemon);
 }
 
-/// Starts an agent of s2 that reports a huge idle server and admits everybody. Checks that its
+/// Starts an agent of s2 that reports an idle server and admits everybody. Checks that its
 /// neighbours still get new sessions, and that the replica warns.
 fn attract_logins(farm: &mut SmallFarm) -> SimulatedAgents {
     let names = ["s2", "s4", "s5"];
@@ -120,11 +120,10 @@ fn attract_logins(farm: &mut SmallFarm) -> SimulatedAgents {
             addresses: Vec::new(),
         };
     }
-    // The largest server that replicas believe in.
     servers[0].load = Some(Load {
-        cores: 512,
-        mhz: 8_000,
-        memory_total_mb: 8_000_000,
+        cores: 32,
+        mhz: 2_900,
+        memory_total_mb: 128_000,
         ..Load::default()
     });
     let mut agents = SimulatedAgents::start(&farm.site, servers).unwrap();

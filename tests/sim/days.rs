@@ -38,6 +38,10 @@ const FEW: Farms = Farms {
     tolerance: 2.0,
 };
 
+/// Some of these servers have cores for only a few sessions, whose single sizes only the oracle knows.
+const FEW_CORES: [Day; 2] = [Day::FewCores, Day::FewCoresNewClass];
+const FEW_CORES_TOLERANCE: f64 = 8.0;
+
 impl Farms {
     /// Returns the percentage of new sessions without room, as the mean over the farms.
     fn percent_without_room(&self, day: Day, policy: Policy) -> f64 {
@@ -111,7 +115,13 @@ fn jobs_and_suspended_sessions_keep_their_room() {
 
 #[test]
 fn servers_with_few_usable_cores_get_few_sessions() {
-    check(&FEW, &[Day::FewCores]);
+    check(
+        &Farms {
+            tolerance: FEW_CORES_TOLERANCE,
+            ..FEW
+        },
+        &FEW_CORES,
+    );
 }
 
 #[test]
@@ -123,15 +133,15 @@ fn simple_policies_overfill_servers() {
 }
 
 #[test]
-fn servers_with_earlier_agents_do_not_attract_a_class() {
-    let [mixed, earlier] = [Agents::HalfEarlier, Agents::Earlier]
+fn servers_with_legacy_agents_do_not_attract_a_class() {
+    let [mixed, earlier] = [Agents::HalfLegacy, Agents::Legacy]
         .map(|agents| FEW.percent_without_room(Day::KnownClass, Policy::Broker(3, agents)));
     println!("half of the agents updated: {mixed:.1} %; none: {earlier:.1} %");
     assert!(mixed <= earlier);
 }
 
 mod before_release {
-    use super::{Day, Farms, check};
+    use super::{Day, FEW_CORES, FEW_CORES_TOLERANCE, Farms, check};
 
     #[test]
     #[ignore = "takes minutes, also with a release build; bench"]
@@ -149,6 +159,13 @@ mod before_release {
         };
         check(&small, &Day::ALL);
         check(&large, &Day::ALL);
+        check(
+            &Farms {
+                tolerance: FEW_CORES_TOLERANCE,
+                ..small.clone()
+            },
+            &FEW_CORES,
+        );
         // Only for comparison. This full, the unknown sizes of single sessions decide.
         let full = Farms {
             seeds: 3000..3030,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::placement::{
-    Ask, CapacityBounds, Context, Estimates, NewSession, Placement, PlacementKey, Score, Server,
+    Ask, Context, Estimates, NewSession, Placement, PlacementKey, Score, Server,
 };
 use proto::{Counts, NodeState, Username, Version};
 
@@ -133,7 +133,6 @@ impl Replica {
         };
         let context = Context {
             estimates,
-            bounds: CapacityBounds::default(),
             key: KEY,
         };
         let mut placement = Placement::begin(session, known.len(), server_at, context);

@@ -5,6 +5,7 @@
 
 mod cgroup;
 mod cpu;
+mod growth;
 mod meter;
 mod needs;
 mod prediction;

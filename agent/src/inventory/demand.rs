@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::{
-    Demand, GROWTH_TIME, Load, MAX_DEMAND_PROFILES, Problem, ProfileDemand, Resources, SessionId,
-    SessionProfileId, Username,
+    Demand, Load, MAX_DEMAND_PROFILES, N_STAGES, Problem, ProfileDemand, Resources, SessionId,
+    SessionProfileId, Stage, Username, stage_at,
 };
 
 /// A session, as input for measurements.
@@ -27,7 +27,9 @@ pub struct Measurement {
     pub load: Load,
     /// What each young session uses now.
     pub young: BTreeMap<SessionId, Resources>,
-    /// What the sessions of each profile need. The numbers of young sessions and reservations are zero.
+    /// The stage of each older session, and the megabytes by which it has grown in it.
+    pub grown: BTreeMap<SessionId, (usize, u32)>,
+    /// What the sessions of each profile need. The numbers of current sessions and reservations are zero.
     pub profiles: Vec<ProfileDemand>,
     /// The problem, if memory has been short for a while.
     pub shortage: Option<Problem>,
@@ -47,11 +49,25 @@ impl Measurement {
             profile: profile.cloned(),
             ..ProfileDemand::default()
         };
-        for (id, profile, _) in sessions.filter(|(_, _, age)| *age < GROWTH_TIME) {
+        let by_stage = sessions.map(|(id, profile, age)| (id, profile, stage_at(age)));
+        for (id, profile, stage) in by_stage.filter(|(.., stage)| *stage != Some(N_STAGES)) {
             let row = rows.entry(profile).or_insert_with_key(new_row);
-            let in_use = self.young.get(id).copied().unwrap_or_default();
-            row.young += 1;
-            row.young_use = [row.young_use, in_use].into_iter().sum();
+            let Some(stage) = stage else {
+                let in_use = self.young.get(id).copied().unwrap_or_default();
+                row.young += 1;
+                row.young_use = [row.young_use, in_use].into_iter().sum();
+                continue;
+            };
+            row.stages
+                .resize(row.stages.len().max(stage + 1), Stage::default());
+            if let Some(same_age) = row.stages.get_mut(stage) {
+                let grown = self
+                    .grown
+                    .get(id)
+                    .filter(|(measured_in, _)| *measured_in == stage);
+                same_age.sessions += 1;
+                same_age.grown_mb = same_age.grown_mb.saturating_add(grown.map_or(0, |it| it.1));
+            }
         }
         for profile in reserved {
             rows.entry(profile).or_insert_with_key(new_row).reserved += 1;

@@ -98,8 +98,8 @@ enum Command {
     Status(Selection),
     /// List sessions, including the last known sessions of servers that are down.
     ///
-    /// MEMORY and CPU are what all processes of the session's user take on that server: resident
-    /// memory without cached files, and the share of one core during the last seconds.
+    /// MEMORY and CPU are what the session's user takes on that server: memory with swap
+    /// and without cached files, and the share of one core during the last seconds.
     Sessions(report::SessionsOptions),
     /// Show a user's sessions, recent logins and refusals, and explain each server selection.
     ///

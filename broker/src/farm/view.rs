@@ -482,7 +482,6 @@ impl FarmView {
     pub(crate) fn placement_context(&self, key: PlacementKey) -> Context<'_> {
         Context {
             estimates: &self.estimates,
-            bounds: self.bounds,
             key,
         }
     }

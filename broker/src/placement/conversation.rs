@@ -8,11 +8,12 @@ use proto::{NodeId, NodeState, SessionProfileId, Username};
 
 use super::candidates::{MAX_CANDIDATES, Near, PlacementKey};
 use super::estimates::Estimates;
+use super::forecast::Shortage;
 use super::pools::{Pools, Preferred};
 use super::room::{has_room_to_spare, is_below_overflow};
 use super::score::Score;
 use super::server::Server;
-use super::share::{CapacityBounds, Neighbours};
+use super::share::Neighbours;
 
 /// The session that needs a server.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +29,6 @@ pub struct NewSession<'s, 'l> {
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'s> {
     pub estimates: &'s Estimates,
-    pub bounds: CapacityBounds,
     pub key: PlacementKey,
 }
 
@@ -142,9 +142,9 @@ impl<'s> Placement<'s> {
             scanned: false,
         };
         for (name, servers) in sample.preferred {
-            placement.add_pool(Some(name), servers, context.bounds);
+            placement.add_pool(Some(name), servers);
         }
-        placement.add_pool(None, sample.others, context.bounds);
+        placement.add_pool(None, sample.others);
         placement.assume_usual_growth();
         placement.postpone_shutdowns();
         placement
@@ -156,7 +156,8 @@ impl<'s> Placement<'s> {
         let states = self.candidates.iter().map(|it| it.near.server.state);
         let mut states = states.chain(self.reserve.iter().map(|(near, _)| near.server.state));
         let is_better = |state: &NodeState| {
-            state.shutdown_at.is_none() && self.score(state).drawback().is_none()
+            let score = self.score(state);
+            state.shutdown_at.is_none() && score.shortage == Shortage::None && !score.starts_fail
         };
         if states.clone().all(|state| state.shutdown_at.is_none()) || !states.any(is_better) {
             return;
@@ -184,16 +185,11 @@ impl<'s> Placement<'s> {
             .or(is_postponed.then_some("shutdown scheduled"))
     }
 
-    fn add_pool(
-        &mut self,
-        name: Option<&'s str>,
-        mut servers: Vec<Near<'s>>,
-        bounds: CapacityBounds,
-    ) {
+    fn add_pool(&mut self, name: Option<&'s str>, mut servers: Vec<Near<'s>>) {
         let pool = self.pools.len();
         self.pools.push(Pool {
             name,
-            neighbours: Neighbours::new(servers.iter().map(|near| near.server), bounds),
+            neighbours: Neighbours::new(servers.iter().map(|near| near.server)),
             n_failures: 0,
         });
         servers.sort_unstable_by(Near::order);

@@ -1,8 +1,8 @@
-//! The use of a server's memory and cores once its young sessions have grown.
+//! The use of a server's memory and cores once its sessions have grown.
 
-use proto::{Counts, FULL_MEMORY, Load, NodeState, Resources, SessionProfileId};
+use proto::{Counts, FULL_MEMORY, Load, N_STAGES, NodeState, Resources, SessionProfileId, Stage};
 
-/// The outlook of one server.
+/// The forecast for one server.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Forecast {
     /// In 10^9 bytes.
@@ -11,12 +11,21 @@ pub(super) struct Forecast {
     pub(super) cpu: Usage,
 }
 
-/// The outlook for one resource.
+/// How a session of one profile will develop.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outlook {
+    /// What it will reach.
+    pub(super) need: Resources,
+    /// The part of that memory which it gains in each stage, when it is no longer young.
+    pub(super) growth_mb: [u32; N_STAGES],
+}
+
+/// The use of one resource.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Usage {
     /// Never zero, because it is a divisor.
     capacity: f64,
-    /// What grown sessions and other work use.
+    /// What older sessions will use, and other work.
     settled: f64,
     /// What young sessions and reservations are expected to use when they have grown.
     young: f64,
@@ -36,13 +45,38 @@ pub enum Shortage {
     Memory,
 }
 
+impl From<Resources> for Outlook {
+    fn from(need: Resources) -> Self {
+        Self {
+            need,
+            growth_mb: [0; N_STAGES],
+        }
+    }
+}
+
+impl Outlook {
+    /// Returns the memory that a young session will gain later, and that which these older ones together will still gain.
+    fn later_growth_gb(&self, stages: &[Stage]) -> (f64, f64) {
+        let (mut later, mut of_older) = (0.0, 0.0);
+        for (idx, growth_mb) in self.growth_mb.iter().enumerate().rev() {
+            let growth = gb((*growth_mb).into());
+            if let Some(stage) = stages.get(idx) {
+                let n = f64::from(stage.sessions);
+                of_older += n * later + (n * growth - gb(stage.grown_mb.into())).max(0.0);
+            }
+            later += growth;
+        }
+        (later, of_older)
+    }
+}
+
 impl Forecast {
-    /// `need` returns what a session of a profile needs. A legacy agent does not tell the profiles of its
+    /// `outlook` returns how a session of a profile develops. A legacy agent does not tell the profiles of its
     /// logins, so they count as sessions of `likely_profile`. Returns None if the load is unknown.
     pub(super) fn new(
         state: &NodeState,
         likely_profile: Option<&SessionProfileId>,
-        need: impl Fn(Option<&SessionProfileId>) -> Resources,
+        outlook: impl Fn(Option<&SessionProfileId>) -> Outlook,
     ) -> Option<Self> {
         let (load, counts) = (state.load.as_ref()?, &state.counts);
         let mut forecast = Self {
@@ -54,12 +88,15 @@ impl Forecast {
             ),
             cpu: Usage::new(
                 load.capacity(),
-                cpu_demand(load, counts, need(None).cores()),
+                cpu_demand(load, counts, outlook(None).need.cores()),
                 waits_for_cpu(load),
             ),
         };
         let Some(rows) = &state.demand else {
-            let (need, n_recent) = (need(likely_profile), f64::from(counts.recently_started));
+            let (need, n_recent) = (
+                outlook(likely_profile).need,
+                f64::from(counts.recently_started),
+            );
             let in_use = Resources::from_gb_and_cores(
                 RECENT_MEMORY_SHARE * n_recent * need.memory_gb(),
                 n_recent * need.cores(),
@@ -67,11 +104,22 @@ impl Forecast {
             forecast.add_young(counts.recently_started, need, in_use);
             return Some(forecast.with_new(counts.reserved, need));
         };
-        for row in rows.iter().filter(|row| row.young > 0 || row.reserved > 0) {
-            let need = need(row.profile.as_ref());
-            forecast.add_young(row.young, need, row.young_use);
-            forecast = forecast.with_new(row.reserved, need);
+        let mut to_come_gb = 0.0;
+        for row in rows.iter() {
+            let has_older = row.stages.iter().any(|stage| stage.sessions > 0);
+            if row.young == 0 && row.reserved == 0 && !has_older {
+                continue;
+            }
+            let outlook = outlook(row.profile.as_ref());
+            let (later_gb, of_older_gb) = outlook.later_growth_gb(&row.stages);
+            to_come_gb += of_older_gb;
+            // Young sessions that are larger than most will still grow.
+            let each_gb = row.young_use.memory_gb() / f64::from(row.young.max(1)) + later_gb;
+            let of_young = outlook.need.max(Resources::from_gb_and_cores(each_gb, 0.0));
+            forecast.add_young(row.young, of_young, row.young_use);
+            forecast = forecast.with_new(row.reserved, outlook.need);
         }
+        forecast.memory.settled += to_come_gb;
         Some(forecast)
     }
 
@@ -228,6 +276,9 @@ const SYSTEM_GB: f64 = 2.0;
 
 /// Memory of servers with unknown memory size: almost none.
 const MIN_MEMORY_GB: f64 = 0.1;
+
+/// Above this utilisation, a server has no memory to spare for sessions that need more than is typical.
+pub(super) const NEARLY_FULL: f64 = 0.8;
 
 /// The utilisation above which cores are short.
 const FULL_CPU: f64 = 0.95;

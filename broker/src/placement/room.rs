@@ -3,7 +3,7 @@
 use proto::{NodeState, Resources, SessionProfileId};
 
 use super::estimates::{Estimate, Estimates};
-use super::forecast::{Forecast, Shortage};
+use super::forecast::{Forecast, NEARLY_FULL, Outlook, Shortage};
 
 /// How many more sessions of a profile a server can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,14 +15,14 @@ pub struct Room {
 }
 
 impl Room {
-    /// Returns the room that is left when the young sessions have grown. None if the load is unknown.
+    /// Returns the room that is left when its sessions have grown. None if the load is unknown.
     pub fn from_state(
         state: &NodeState,
         profile: Option<&SessionProfileId>,
         estimates: &Estimates,
     ) -> Option<Self> {
-        let need = |profile: Option<&_>| estimates.get(profile).need();
-        let (by_memory, by_cores) = Forecast::new(state, profile, need)?.room_for(need(profile));
+        let forecast = Forecast::new(state, profile, |profile| estimates.likely(profile))?;
+        let (by_memory, by_cores) = forecast.room_for(estimates.get(profile).need());
         Some(Self {
             by_memory,
             by_cores,
@@ -40,18 +40,22 @@ pub fn lacks_memory(
     profile: Option<&SessionProfileId>,
     estimates: &Estimates,
 ) -> bool {
-    known_forecast(state, profile, estimates)
+    with_new_session(state, profile, |profile| estimates.known(profile))
         .is_some_and(|forecast| forecast.shortage() == Shortage::Memory)
 }
 
-/// Returns whether a preferred server takes another session before other servers do. Guesses don't count.
+/// Returns whether a preferred server takes another session before other servers do. The first session of a profile fits
+/// wherever an ordinary desktop does.
 pub(super) fn is_below_overflow(
     state: &NodeState,
     profile: Option<&SessionProfileId>,
     estimates: &Estimates,
 ) -> bool {
-    known_forecast(state, profile, estimates)
-        .is_some_and(|Forecast { memory, cpu }| !memory.exceeds(OVERFLOW) && !cpu.exceeds(OVERFLOW))
+    let forecast = Forecast::new(state, profile, |profile| estimates.cautious(profile));
+    forecast.is_some_and(|forecast| {
+        let Forecast { memory, cpu } = forecast.with_new(1, estimates.known(profile).need);
+        !memory.exceeds(NEARLY_FULL) && !cpu.exceeds(NEARLY_FULL)
+    })
 }
 
 /// Returns whether a server has room to spare for its young sessions and another one. Only its own report counts, so that
@@ -63,32 +67,22 @@ pub(super) fn has_room_to_spare(state: &NodeState, profile: Option<&SessionProfi
             Estimate::Measured(need) => (need, SPARE_GB),
             Estimate::Guess(need) => (need, SPARE_GB_UNMEASURED),
         };
-        Resources::from_gb_and_cores(need.memory_gb() + spare_gb, need.cores())
+        Outlook {
+            need: Resources::from_gb_and_cores(need.memory_gb() + spare_gb, need.cores()),
+            ..estimates.likely(profile)
+        }
     };
     with_new_session(state, profile, generous_need)
         .is_some_and(|forecast| forecast.shortage() == Shortage::None)
 }
 
-/// Returns the forecast with another session, from measured needs alone.
-fn known_forecast(
-    state: &NodeState,
-    profile: Option<&SessionProfileId>,
-    estimates: &Estimates,
-) -> Option<Forecast> {
-    let need = |profile: Option<&_>| estimates.get(profile).known_need();
-    with_new_session(state, profile, need)
-}
-
 fn with_new_session(
     state: &NodeState,
     profile: Option<&SessionProfileId>,
-    need: impl Fn(Option<&SessionProfileId>) -> Resources,
+    outlook: impl Fn(Option<&SessionProfileId>) -> Outlook,
 ) -> Option<Forecast> {
-    Some(Forecast::new(state, profile, &need)?.with_new(1, need(profile)))
+    Some(Forecast::new(state, profile, &outlook)?.with_new(1, outlook(profile).need))
 }
-
-/// The utilisation up to which preferred servers are filled. The rest is for sessions that need more than is typical.
-const OVERFLOW: f64 = 0.8;
 
 /// The memory that a server must have to spare for each young session, beyond what it expects.
 const SPARE_GB: f64 = 4.0;

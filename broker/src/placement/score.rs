@@ -6,12 +6,12 @@ use std::fmt;
 use proto::{NodeState, Resources, SessionProfileId};
 
 use super::estimates::Estimates;
-use super::forecast::{Forecast, Shortage};
+use super::forecast::{Forecast, NEARLY_FULL, Shortage};
 
 /// Score for comparing servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Score {
-    /// Expected CPU utilisation when this session and all young ones have grown.
+    /// Expected CPU utilisation when this session and all others have grown.
     pub cpu: f64,
     /// The same for memory.
     pub memory: f64,
@@ -22,6 +22,8 @@ pub struct Score {
     pub logins: f64,
     /// A server that will lack something is selected only if all others will, too.
     pub shortage: Shortage,
+    /// Whether it will have no memory to spare. That is worse than a lack of cores, since a slow session is better than a killed one.
+    pub is_nearly_full: bool,
     /// Whether sessions do not start there, in general or for this user. Such a server is the last choice.
     pub starts_fail: bool,
 }
@@ -39,42 +41,65 @@ impl Score {
         let unused = f64::from(state.counts.unused_places.min(MAX_UNUSED));
         let logins = LOGIN_PENDING * pending + LOGIN_RECENT * (recent + unused);
         let starts_fail = state.counts.failed_starts > 0 || state.counts.unexplained_starts > 0;
-        let need = |profile: Option<&_>| estimates.get(profile).need();
-        let (Some(load), Some(forecast)) = (&state.load, Forecast::new(state, profile, need))
-        else {
+        let need = estimates.get(profile).need();
+        let (Some(load), Some(forecast)) = (
+            &state.load,
+            Forecast::new(state, profile, |it| estimates.likely(it)),
+        ) else {
             return Self {
                 logins,
                 starts_fail,
                 ..Self::default()
             };
         };
-        let Forecast { memory, cpu } = forecast.with_new(1, need(profile));
+        let Forecast { memory, cpu } = forecast.with_new(1, need);
         let by_memory = memory.with_margin(MARGIN.memory_gb()).part_of_free();
         let by_cpu = cpu.with_margin(MARGIN.cores()).part_of_free();
         // The largest session says whether this one may fit, but overstates the sum of many.
-        let known = Forecast::new(state, profile, |it| estimates.get(it).known_need());
-        let shortage = known.map(|known| known.with_new(1, need(profile)).shortage());
+        let known = Forecast::new(state, profile, |it| estimates.known(it));
+        let known = known.unwrap_or(forecast).with_new(1, need);
+        let is_nearly_full = known.memory.exceeds(NEARLY_FULL);
         Self {
             cpu: cpu.utilisation(),
             memory: memory.utilisation(),
-            growth: GROWTH * by_memory.max(by_cpu),
+            growth: GROWTH
+                * if is_nearly_full {
+                    by_memory
+                } else {
+                    by_memory.max(by_cpu)
+                },
             logins: logins / load.capacity(),
-            shortage: shortage.unwrap_or_default(),
+            shortage: known.shortage(),
+            is_nearly_full,
             starts_fail,
         }
     }
 
-    /// Returns the number that is compared among servers with the same shortage. The growth and the logins are added
+    /// Returns the number that is compared among servers with the same drawback. The growth and the logins are added
     /// instead of being part of the maximum, where they would mask the utilisation during a burst of logins.
     pub fn load(&self) -> f64 {
-        let utilisation = self.cpu.max(self.memory) + SECONDARY * self.cpu.min(self.memory);
+        let (first, second) = if self.is_nearly_full || self.memory > self.cpu {
+            (self.memory, self.cpu)
+        } else {
+            (self.cpu, self.memory)
+        };
+        let utilisation = first + SECONDARY * second;
         utilisation + self.growth + self.logins
     }
 
     /// Compares two servers on which sessions start. The better one is less.
     pub(super) fn order(&self, other: &Self) -> Ordering {
         let by_load = || self.load().total_cmp(&other.load());
-        self.shortage.cmp(&other.shortage).then_with(by_load)
+        self.rank().cmp(&other.rank()).then_with(by_load)
+    }
+
+    fn rank(&self) -> u8 {
+        match self.shortage {
+            Shortage::Memory => 3,
+            _ if self.is_nearly_full => 2,
+            Shortage::Cores => 1,
+            Shortage::None => 0,
+        }
     }
 
     /// Returns why the server comes after others with a higher load.
@@ -82,6 +107,7 @@ impl Score {
         match self.shortage {
             _ if self.starts_fail => Some("sessions do not start"),
             Shortage::Memory => Some("short of memory"),
+            _ if self.is_nearly_full => Some("no memory to spare"),
             Shortage::Cores => Some("short of cores"),
             Shortage::None => None,
         }
@@ -116,10 +142,11 @@ const SECONDARY: f64 = 0.1;
 /// profile's usual size overfills the emptiest server. With more, a server that returns empty fills too slowly.
 const GROWTH: f64 = 4.0;
 
-/// Any young session may start a large program, however light its profile usually is.
+/// Any young session may start a large program, however light its profile usually is. With fewer cores, a class overloads
+/// servers that have much memory for their cores; with more, the reverse.
 const MARGIN: Resources = Resources {
     memory_mb: 2000,
-    millicores: 200,
+    millicores: 400,
 };
 
 /// Cost of a pending login, and of a login within the last 30 s, in reference cores.

@@ -2,9 +2,8 @@
 //!
 //! Operators limit the capacity that is believed. And while others have room to spare, no server gets more
 //! than twice its share of the new sessions. It also gets at most half of them all, or one and a half times
-//! its share if that is more. A server's share is its part of all cores or of all memory, whichever is more. Unless the
-//! operator has set a bound, the largest server counts like the second largest. Sessions are counted by the placements of
-//! this replica, which no server can forge.
+//! its share if that is more. A server's share is its part of all cores or of all memory, whichever is more. Sessions are
+//! counted by the placements of this replica, which no server can forge.
 
 use proto::Load;
 
@@ -47,35 +46,19 @@ pub(super) struct Neighbours {
     n_servers: u32,
     /// The sessions that this replica placed on them within the last minute.
     n_placed: f64,
-    cores: Sizes,
-    memory: Sizes,
-}
-
-/// The amounts of one resource.
-#[derive(Clone, Copy, Debug, Default)]
-struct Sizes {
-    total: f64,
-    largest: f64,
-    second_largest: f64,
-    /// Whether the operator has said that a real server has the size to which all reports are reduced.
-    has_bound: bool,
+    cores: f64,
+    memory: f64,
 }
 
 impl Neighbours {
-    pub(super) fn new<'s>(
-        servers: impl Iterator<Item = Server<'s>>,
-        bounds: CapacityBounds,
-    ) -> Self {
+    pub(super) fn new<'s>(servers: impl Iterator<Item = Server<'s>>) -> Self {
         let mut sums = Self::default();
-        let defaults = CapacityBounds::default();
-        sums.cores.has_bound = bounds.cores != defaults.cores;
-        sums.memory.has_bound = bounds.memory_mb != defaults.memory_mb;
         for server in servers {
             if let Some(placed) = server.placed {
                 sums.n_servers += 1;
                 sums.n_placed += f64::from(placed);
-                sums.cores.add(server.capacity());
-                sums.memory.add(memory(&server));
+                sums.cores += server.capacity();
+                sums.memory += memory(&server);
             }
         }
         sums
@@ -89,27 +72,9 @@ impl Neighbours {
         if self.n_servers < 2 {
             return false;
         }
-        let by_cores = self.cores.share(server.capacity());
-        let share = by_cores.max(self.memory.share(memory(server)));
+        let share = (server.capacity() / self.cores).max(memory(server) / self.memory);
         let most = (MAX_SHARES * share).min(MAX_OF_ALL).max(MIN_SHARES * share);
         f64::from(placed) >= (most * self.n_placed).max(FREE_PLACEMENTS)
-    }
-}
-
-impl Sizes {
-    fn add(&mut self, size: f64) {
-        self.total += size;
-        self.second_largest = self.second_largest.max(size.min(self.largest));
-        self.largest = self.largest.max(size);
-    }
-
-    fn share(&self, size: f64) -> f64 {
-        let believed = if self.has_bound {
-            self.largest
-        } else {
-            self.second_largest
-        };
-        size.min(believed) / (self.total - self.largest + believed)
     }
 }
 
@@ -141,7 +106,7 @@ mod tests {
     use crate::placement::testing::{
         Member, begin, context, gb, profile, servers, sized, user, with_demand,
     };
-    use crate::placement::{Context, Estimates, NewSession, Placement};
+    use crate::placement::{Estimates, NewSession, Placement};
 
     /// Places users within a minute, and returns how many the first server gets. The others have
     /// 16 cores, half of them in use.
@@ -161,7 +126,6 @@ mod tests {
     #[test]
     fn server_that_reports_a_wrong_load_gets_at_most_two_shares_and_half_of_all() {
         let idle = sized(16, 0.0).load.unwrap();
-        let huge = sized(100_000, 0.0).load.unwrap();
         for (n_others, n_users, expected) in [
             (1, 30, 23),
             (2, 6, 5),
@@ -169,10 +133,8 @@ mod tests {
             (3, 200, 100),
             (31, 600, 38),
         ] {
-            for load in [idle, huge] {
-                let n = placed_on_first(load, n_others, n_users);
-                assert!(n <= expected, "{n} of {n_users} with {n_others} neighbours");
-            }
+            let n = placed_on_first(idle, n_others, n_users);
+            assert!(n <= expected, "{n} of {n_users} with {n_others} neighbours");
         }
     }
 
@@ -192,8 +154,8 @@ mod tests {
         assert_eq!(first(&members), 0);
     }
 
-    /// Returns a large server and two small ones, which have these reports for the profile cad. The large one has had ten of
-    /// the last twenty sessions.
+    /// Returns a server of 32 cores and two of 8, which have these reports for the profile cad. The large one has had all
+    /// of the last twenty sessions.
     fn one_large(of_large: ProfileDemand, of_small: &ProfileDemand) -> Vec<Member> {
         let member = |name, cores, placed, row| {
             let row = ProfileDemand {
@@ -206,13 +168,13 @@ mod tests {
             }
         };
         vec![
-            member("large", 96, 10, of_large),
-            member("s1", 8, 5, of_small.clone()),
-            member("s2", 8, 5, of_small.clone()),
+            member("large", 32, 20, of_large),
+            member("s1", 8, 0, of_small.clone()),
+            member("s2", 8, 0, of_small.clone()),
         ]
     }
 
-    fn gets_large(members: &[Member], bounds: CapacityBounds) -> bool {
+    fn gets_large(members: &[Member]) -> bool {
         let servers = servers(members);
         let estimates = Estimates::from_states(&Vec::from_iter(servers.iter().map(|it| it.state)));
         let session = NewSession {
@@ -220,10 +182,7 @@ mod tests {
             profile: Some(&profile("cad")),
             preferred: &[],
         };
-        let context = Context {
-            bounds,
-            ..context(&estimates)
-        };
+        let context = context(&estimates);
         let mut placement = Placement::begin(session, 3, |idx| servers.get(idx).copied(), context);
         placement.step().unwrap().server_idx == 0
     }
@@ -248,7 +207,7 @@ mod tests {
             (measured(0, 0.0, 3), true),
         ] {
             let members = one_large(ProfileDemand::default(), &of_small);
-            let found = gets_large(&members, CapacityBounds::default());
+            let found = gets_large(&members);
             assert_eq!(found, expected, "{of_small:?}");
         }
     }
@@ -257,18 +216,17 @@ mod tests {
     fn server_cannot_lift_its_cap_by_claiming_that_sessions_are_large() {
         for claim in [measured(0, 300.0, 0), measured(64, 300.0, 0)] {
             let members = one_large(claim, &measured(0, 0.0, 1));
-            assert!(!gets_large(&members, CapacityBounds::default()));
+            assert!(!gets_large(&members));
         }
     }
 
     #[test]
-    fn sizes_are_believed_only_up_to_bounds_that_the_operator_has_set() {
-        let members = one_large(ProfileDemand::default(), &ProfileDemand::default());
-        let unset = CapacityBounds::default();
-        assert!(!gets_large(&members, unset));
-        assert!(gets_large(&members, CapacityBounds { cores: 96, ..unset }));
-        let memory_mb = 386_000;
-        assert!(gets_large(&members, CapacityBounds { memory_mb, ..unset }));
+    fn large_server_has_a_share_by_its_size() {
+        let mut members = one_large(ProfileDemand::default(), &ProfileDemand::default());
+        assert!(!gets_large(&members));
+        members[1].placed = 5;
+        members[2].placed = 5;
+        assert!(gets_large(&members));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use proto::{
     SessionProfileId, Username, Version,
 };
 
-use super::{Ask, CapacityBounds, Context, Estimates, NewSession, Placement, PlacementKey, Server};
+use super::{Ask, Context, Estimates, NewSession, Placement, PlacementKey, Server};
 
 /// Returns the state of a ready server.
 pub(super) fn ready(counts: Counts, load: Load) -> NodeState {
@@ -122,7 +122,6 @@ pub(super) fn begin<'s>(user: &Username, servers: &'s [Server<'s>]) -> Placement
 pub(super) fn context(estimates: &Estimates) -> Context<'_> {
     Context {
         estimates,
-        bounds: CapacityBounds::default(),
         key: KEY,
     }
 }

@@ -1,5 +1,6 @@
 //! Recent logins, placements and changes of servers, for operators. They are only a cache: no decision depends on them.
 
+mod attempt;
 mod attempts;
 mod file;
 mod keeper;
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::names::{has_normal_form, normal_form};
 use crate::previous_release;
 use crate::telemetry::recent::{Entry, Item, Recent};
-pub(crate) use attempts::{Access, Attempt};
+pub(crate) use attempt::{Access, Attempt};
 
 /// Handle of the history. Cheap to clone.
 #[derive(Clone, Debug)]

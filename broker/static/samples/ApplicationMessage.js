@@ -5,5 +5,5 @@ export const samples = [
   {"is":"windows","windows":[{"id":7,"title":"notes.txt","is_active":true}]},
   {"is":"menu","n_entries":1},
   {"is":"entry","name":"Editor","comment":"Edits text","aliases":["mousepad"],"keywords":"notepad","icon":null},
-  {"is":"failed","text":"Editor can't be started.","message":["Editor can't be started."]},
+  {"is":"failed","message":["Editor can't be started."]},
 ];

@@ -9,5 +9,5 @@ export const samples = [
   {"is":"opened","size":4},
   {"is":"done"},
   {"is":"closed","crc32":1,"warning":"Text","message":[{"id":"{name}","values":{"name":["Text"]}}]},
-  {"is":"failed","text":"Text","message":[{"id":"Text.","values":{}}]},
+  {"is":"failed","message":[{"id":"Text.","values":{}}]},
 ];

@@ -2,22 +2,22 @@
 
 use std::collections::VecDeque;
 
-use broker::placement::{
-    Ask, CapacityBounds, Context, Estimates, NewSession, Placement, Preferred, Room, Server,
-};
-use proto::{NodeState, SessionProfileId};
+use broker::placement::{Ask, Context, Estimates, NewSession, Placement, Preferred, Room, Server};
+use proto::{NodeState, ProfileDemand, SessionProfileId};
 
 use super::host::Host;
 use super::morning::Machine;
 use super::session::Session;
 use crate::replica::KEY;
 
-/// Legacy agents report neither young sessions nor what profiles need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Agents {
     Current,
-    HalfEarlier,
-    Earlier,
+    /// Every other one lists neither users nor older sessions, like those of the previous release.
+    HalfPrevious,
+    /// Legacy agents report neither young sessions nor what profiles need.
+    HalfLegacy,
+    Legacy,
 }
 
 /// Agents and brokers.
@@ -148,7 +148,6 @@ impl<'m> Farm<'m> {
         };
         let context = Context {
             estimates: &broker.estimates,
-            bounds: CapacityBounds::default(),
             key: KEY,
         };
         let mut placement = Placement::begin(session, allowed.len(), server_at, context);
@@ -181,13 +180,24 @@ impl<'m> Farm<'m> {
 
 impl Agents {
     fn state(self, server: usize, host: &Host<'_>, now: f64) -> NodeState {
-        let is_earlier = match self {
-            Self::Current => false,
-            Self::HalfEarlier => server % 2 == 1,
-            Self::Earlier => true,
+        let is_legacy = match self {
+            Self::Current | Self::HalfPrevious => false,
+            Self::HalfLegacy => server % 2 == 1,
+            Self::Legacy => true,
         };
         let mut state = host.state(now);
-        state.demand.take_if(|_| is_earlier);
+        state.demand.take_if(|_| is_legacy);
+        if self == Self::HalfPrevious
+            && server % 2 == 1
+            && let Some(rows) = &mut state.demand
+        {
+            let previous = |row: &ProfileDemand| ProfileDemand {
+                users: Vec::new(),
+                stages: Vec::new(),
+                ..row.clone()
+            };
+            *rows = rows.iter().map(previous).collect();
+        }
         state
     }
 }

@@ -28,8 +28,10 @@ pub(super) enum Day {
     Jobs,
     /// Some servers are full of suspended sessions, which are partly in swap. Their users come back after the new ones.
     Suspended,
-    /// A quota on `user.slice`, or the hypervisor, takes most cores of some servers. A class needs mostly cores.
+    /// A quota on `user.slice`, or the hypervisor, takes most cores of some servers. A known class needs mostly cores.
     FewCores,
+    /// The same with a class that the farm has never seen.
+    FewCoresNewClass,
 }
 
 #[derive(Clone, Debug)]
@@ -82,7 +84,8 @@ struct Generator {
 }
 
 impl Day {
-    pub(super) const ALL: [Self; 10] = [
+    /// Without those that have few cores.
+    pub(super) const ALL: [Self; 9] = [
         Self::Slow,
         Self::NewClass,
         Self::KnownClass,
@@ -92,7 +95,6 @@ impl Day {
         Self::LightAndHeavy,
         Self::Jobs,
         Self::Suspended,
-        Self::FewCores,
     ];
 }
 
@@ -180,7 +182,7 @@ impl Generator {
             machine.memory_limit = is_limited.then_some(memory / 2.0);
             machine.has_throttled_user = self.rng.unit() < 0.1;
             machine.takes_heavy = number == 0 || self.rng.unit() < 0.7;
-            if day == Day::FewCores && number % 2 == 1 {
+            if matches!(day, Day::FewCores | Day::FewCoresNewClass) && number % 2 == 1 {
                 let cores = f64::from(cores);
                 machine.core_limit =
                     (self.rng.unit() < 0.7).then(|| self.between(0.15, 0.6) * cores);
@@ -318,12 +320,15 @@ impl Generator {
                 logins.extend(self.wave(desktop, 1.0 - part, 900.0));
                 logins
             }
-            Day::Jobs | Day::FewCores => {
+            Day::Jobs | Day::FewCores | Day::FewCoresNewClass => {
                 let computing = Group {
                     profile: Profile::Class,
                     cpu: 4.0 * desktop.cpu,
                     ..desktop
                 };
+                if day == Day::FewCores {
+                    self.add_yesterday(computing);
+                }
                 let seconds = if day == Day::Jobs { 1800.0 } else { 120.0 };
                 self.wave(computing, 1.0, seconds)
             }

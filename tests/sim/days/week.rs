@@ -40,6 +40,8 @@ pub(super) struct Week {
     pub(super) sessions: Vec<Session>,
     /// The steps that count. On the first day, the farm usually only learns.
     pub(super) judged: Range<usize>,
+    /// The time between two measurements of the agents.
+    pub(super) interval: f64,
     kind: Kind,
 }
 
@@ -57,7 +59,8 @@ struct Habits {
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 10] = [
+    /// Without [`Self::HeavyUsersOwnedFirst`].
+    pub(super) const ALL: [Self; 9] = [
         Self::Office,
         Self::Kept,
         Self::HeavyUsers,
@@ -67,7 +70,6 @@ impl Kind {
         Self::Sites,
         Self::Lessons,
         Self::FirstLessons,
-        Self::HeavyUsersOwnedFirst,
     ];
 }
 
@@ -97,6 +99,12 @@ impl Week {
             machines,
             sessions,
             judged: first..N_STEPS,
+            // Real agents measure every three seconds. That matters for a class, and most for the first one.
+            interval: match kind {
+                Kind::FirstLessons => 10.0,
+                Kind::Lessons => 120.0,
+                _ => STEP,
+            },
             kind,
         }
     }
@@ -242,7 +250,7 @@ pub(super) fn time_of(step: usize) -> f64 {
     step as f64 * STEP
 }
 
-/// The time between two measurements, of the agents and of the judge.
+/// The time between two measurements of the judge.
 pub(super) const STEP: f64 = 600.0;
 pub(super) const N_STEPS: usize = N_DAYS * STEPS_A_DAY;
 const STEPS_A_DAY: usize = 144;

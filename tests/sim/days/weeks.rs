@@ -6,7 +6,7 @@ use super::farm::{Agents, Farm};
 use super::morning::Machine;
 use super::policy::Policy;
 use super::session::Session;
-use super::week::{Kind, N_STEPS, STEP, Week, steps_of, time_of};
+use super::week::{Kind, N_STEPS, Week, steps_of, time_of};
 
 /// A server, with the whole future of the sessions that it has got so far.
 struct Booked<'w> {
@@ -108,7 +108,7 @@ fn play(week: &Week, policy: Policy) -> Figures {
     let all = Vec::from_iter(0..servers.len());
     let mut farm = match policy {
         Policy::Broker(n_brokers, agents) => {
-            Some(Farm::new(&week.machines, STEP, n_brokers, agents))
+            Some(Farm::new(&week.machines, week.interval, n_brokers, agents))
         }
         _ => None,
     };
@@ -172,11 +172,12 @@ fn play(week: &Week, policy: Policy) -> Figures {
 }
 
 /// A farm of each size for each seed, filled to 75 %.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Farms {
     sizes: &'static [usize],
     /// The design was tried with seeds below 3000.
     seeds: Range<u64>,
+    agents: Agents,
     /// By how many percentage points the product may lack more memory than the oracle, or than a rival.
     tolerance: f64,
 }
@@ -204,7 +205,7 @@ impl Farms {
 
     /// Prints a row of the table. Returns whether the product is within the tolerance, and honours the preferences.
     fn judge(&self, kind: Kind) -> bool {
-        let product = Policy::Broker(1, Agents::Current);
+        let product = Policy::Broker(1, self.agents);
         let all = self.figures(
             kind,
             [
@@ -241,19 +242,57 @@ impl Farms {
     }
 }
 
+/// Among so few farms, a single overfilled server can be two percentage points.
+const FEW: Farms = Farms {
+    sizes: &[4],
+    seeds: 3000..3003,
+    agents: Agents::Current,
+    tolerance: 2.0,
+};
+
 #[test]
-#[ignore = "tuning"]
-fn tune() {
-    let number = |name| std::env::var(name).unwrap().parse::<u64>().unwrap();
-    let wanted = std::env::var("KINDS").unwrap_or_default();
-    let kinds =
-        Vec::from_iter(Kind::ALL.into_iter().filter(|kind| {
-            wanted.is_empty() || wanted.split(',').any(|it| it == format!("{kind:?}"))
-        }));
-    Farms {
-        sizes: &[4, 6],
-        seeds: number("FROM")..number("TO"),
-        tolerance: 1.0,
+fn preferred_servers_yield_before_their_sessions_outgrow_them() {
+    FEW.check(&[Kind::OwnedFirst, Kind::OneByOne, Kind::Sites]);
+}
+
+#[test]
+fn preferred_servers_hold_classes_that_grow_late() {
+    FEW.check(&[Kind::Lessons, Kind::FirstLessons]);
+}
+
+#[test]
+fn servers_with_free_cores_keep_memory_to_spare() {
+    FEW.check(&[Kind::Jobs]);
+}
+
+#[test]
+fn room_for_is_close_to_the_truth() {
+    let [ours] = FEW.figures(Kind::Office, [Policy::Broker(1, Agents::Current)]);
+    assert!(ours.n_good_readings > 0.9 * ours.n_readings, "{ours:?}");
+}
+
+mod before_release {
+    use super::{Agents, Farms, Kind};
+
+    #[test]
+    #[ignore = "takes minutes, also with a release build; bench"]
+    fn sessions_have_memory_all_week() {
+        let farms = Farms {
+            sizes: &[4, 6],
+            seeds: 3000..3010,
+            agents: Agents::Current,
+            tolerance: 1.0,
+        };
+        farms.check(&Kind::ALL);
+        // Only for comparison. Nobody knows at a login that this user needs twenty times as much.
+        farms.judge(Kind::HeavyUsersOwnedFirst);
+        let mixed = Farms {
+            agents: Agents::HalfPrevious,
+            ..farms
+        };
+        println!("{mixed:?}");
+        for kind in Kind::ALL {
+            mixed.judge(kind);
+        }
     }
-    .check(&kinds);
 }

@@ -190,7 +190,7 @@ fn file_may_grow_during_its_download_but_not_change() {
     let closed = json!(site.command(&json!({"do": "close"})));
     assert_eq!(
         closed["warning"],
-        "The file has grown since the download began"
+        "The file has grown since the download began."
     );
 }
 

@@ -113,6 +113,11 @@ impl Cgroup {
 }
 
 impl GroupMemory {
+    /// Returns what the group needs with all its pages in RAM.
+    pub(super) fn needed(&self) -> u64 {
+        self.resident.saturating_add(self.returning().unwrap_or(0))
+    }
+
     /// Returns the part in swap that may return to RAM. What exceeds the group's limit stays in swap.
     pub(super) fn returning(&self) -> Option<u64> {
         let room = self.limit.unwrap_or(u64::MAX).saturating_sub(self.resident);

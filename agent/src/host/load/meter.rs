@@ -63,7 +63,8 @@ impl Meter {
         };
         let memory = Room::memory(&sample);
         let measured = self.use_of_sessions(&sample, sessions);
-        self.needs
+        let grown = self
+            .needs
             .learn(sessions, &measured, elapsed, time.since_epoch);
 
         let predicted = self.prediction.predict(sessions, &sample);
@@ -91,6 +92,7 @@ impl Meter {
                 ..load(&sample, memory, cores)
             },
             young: young.map(in_use).collect(),
+            grown,
             profiles: self.needs.report(sessions, &measured),
             shortage: self
                 .shortage
@@ -122,7 +124,8 @@ impl Meter {
         Some(cores)
     }
 
-    /// Returns what each session uses now, if its user's slice tells that. The sessions of a user get equal parts.
+    /// Returns what each session uses now, if its user's slice tells that. The sessions of a user get equal parts. Without
+    /// CPU accounting, a session has no millicores, and otherwise at least one.
     fn use_of_sessions(
         &self,
         sample: &Sample,
@@ -134,9 +137,10 @@ impl Meter {
         }
         let in_use = |LiveSession { id, user, .. }: &LiveSession| {
             let memory_gb = memory_needed(sample.users.get(user)?)? / 1e9;
-            let cores = self.recent_cores_of.get(user).unwrap_or(&0.0) * sample.speed();
             let n = n_sessions.get(user)?;
-            let part = Resources::from_gb_and_cores(memory_gb / n, cores / n);
+            let cores = self.recent_cores_of.get(user);
+            let cores = cores.map_or(0.0, |cores| (cores * sample.speed() / n).max(0.001));
+            let part = Resources::from_gb_and_cores(memory_gb / n, cores);
             Some((id.clone(), part))
         };
         sessions.iter().filter_map(in_use).collect()

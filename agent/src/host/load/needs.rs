@@ -2,30 +2,40 @@
 //!
 //! Each user has one record for each profile, so that nobody counts more by logging in more often. The text has a line for
 //! each record: the profile, the user, megabytes, millicores, the observed seconds and the Unix time of the last
-//! measurement, separated by tabs.
+//! measurement, separated by tabs. A line without a user has the profile's [`Curve`] as JSON.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use proto::{
-    GROWTH_TIME, MAX_DEMAND_PROFILES, MAX_MEASURED_USERS, ProfileDemand, Resources, SessionId,
-    SessionProfileId, Username,
+    EARLY_STAGES, MAX_DEMAND_PROFILES, MAX_MEASURED_USERS, MeasuredUser, ProfileDemand, Resources,
+    SessionId, SessionProfileId, Username,
 };
 
+use super::growth::{Curve, Trace};
 use crate::inventory::LiveSession;
 
 /// The records of the most recent users of the most recent profiles.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Needs(BTreeMap<SessionProfileId, BTreeMap<Username, Record>>);
+pub struct Needs {
+    profiles: BTreeMap<SessionProfileId, Profile>,
+    /// The current sessions. They are not in the text.
+    traces: BTreeMap<SessionId, (SessionProfileId, Username, Trace)>,
+}
 
-/// The mean use of one user's grown sessions while they were running.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Profile {
+    users: BTreeMap<Username, Record>,
+    curve: Curve,
+}
+
+/// The last grown session of one user.
+#[derive(Clone, Copy, Debug, PartialEq)]
 struct Record {
-    memory_gb: f64,
-    cores: f64,
-    /// The time that the means cover, at most [`AVERAGING_TIME`].
+    user: MeasuredUser,
+    /// The time that the mean of its CPU demand covers.
     observed: Duration,
     /// In seconds since 1970.
     last_seen: u64,
@@ -44,47 +54,80 @@ impl Needs {
         // Later versions may add fields.
         let mut fields = line.split('\t');
         let profile = SessionProfileId::parse(fields.next()?).ok()?;
-        let user = Username::parse(fields.next()?).ok()?;
-        let mean = Resources {
+        let user = fields.next()?;
+        if user.is_empty() {
+            let curve = serde_json::from_str(fields.next()?).ok()?;
+            self.profiles.entry(profile).or_default().curve = curve;
+            return Some(());
+        }
+        let user = Username::parse(user).ok()?;
+        let need = Resources {
             memory_mb: fields.next()?.parse().ok()?,
             millicores: fields.next()?.parse().ok()?,
         };
         let record = Record {
-            memory_gb: mean.memory_gb(),
-            cores: mean.cores(),
-            observed: Duration::from_secs(fields.next()?.parse().ok()?).min(AVERAGING_TIME),
+            user: MeasuredUser {
+                tag: tag_of(&user),
+                need,
+            },
+            observed: Duration::from_secs(fields.next()?.parse().ok()?),
             last_seen: fields.next()?.parse().ok()?,
         };
-        self.0.entry(profile).or_default().insert(user, record);
+        self.profiles
+            .entry(profile)
+            .or_default()
+            .users
+            .insert(user, record);
         Some(())
     }
 
-    /// Adds what the grown, running sessions have used during `elapsed`.
+    /// Adds what the sessions have used during `elapsed`. Returns the stage of each, and by how much it has grown in it.
     pub(super) fn learn(
         &mut self,
         sessions: &[LiveSession],
         measured: &BTreeMap<SessionId, Resources>,
         elapsed: Duration,
         since_epoch: Duration,
-    ) {
+    ) -> BTreeMap<SessionId, (usize, u32)> {
         let now = since_epoch.as_secs();
-        for (profile, session, in_use) in attributable(sessions, measured) {
-            if session.age >= GROWTH_TIME && session.active.is_some() && !elapsed.is_zero() {
-                let users = self.0.entry(profile.clone()).or_default();
-                let record = users.entry(session.user.clone()).or_default();
-                record.add(in_use, elapsed, now);
-            }
+        let current = BTreeSet::from_iter(sessions.iter().map(|session| &session.id));
+        for (_, (profile, user, mut trace)) in
+            self.traces.extract_if(.., |id, _| !current.contains(id))
+        {
+            let profile = self.profiles.entry(profile).or_default();
+            trace.end(&mut profile.curve);
+            profile.record(&user, &trace, now);
         }
-        for users in self.0.values_mut() {
+        let (mut grown, mut in_use_now) = (BTreeMap::new(), BTreeSet::new());
+        for (id, session, in_use) in attributable(sessions, measured) {
+            in_use_now.insert(id);
+            let new = || {
+                (
+                    id.clone(),
+                    session.user.clone(),
+                    Trace::new(session, in_use),
+                )
+            };
+            let (.., trace) = self.traces.entry(session.id.clone()).or_insert_with(new);
+            let profile = self.profiles.entry(id.clone()).or_default();
+            trace.follow(session, in_use, elapsed, &mut profile.curve);
+            if session.active.is_some() {
+                profile.record(&session.user, trace, now);
+            }
+            grown.extend(trace.grown(in_use).map(|it| (session.id.clone(), it)));
+        }
+        for Profile { users, .. } in self.profiles.values_mut() {
             // Also those from the future, after the clock was set back.
             users.retain(|_, record| now.abs_diff(record.last_seen) < RECORD_LIFE.as_secs());
             keep_most_recent(users, MAX_MEASURED_USERS as usize, |user| user.last_seen);
         }
-        self.0.retain(|_, users| !users.is_empty());
-        keep_most_recent(&mut self.0, MAX_DEMAND_PROFILES, |users| {
-            let times = users.values().map(|record| record.last_seen);
-            times.max().unwrap_or_default()
+        self.profiles
+            .retain(|id, profile| !profile.users.is_empty() || in_use_now.contains(id));
+        keep_most_recent(&mut self.profiles, MAX_DEMAND_PROFILES, |profile| {
+            let times = profile.users.values().map(|record| record.last_seen);
+            times.max().unwrap_or(now)
         });
+        grown
     }
 
     /// Returns what is known about each profile, also from sessions that are still growing.
@@ -93,55 +136,77 @@ impl Needs {
         sessions: &[LiveSession],
         measured: &BTreeMap<SessionId, Resources>,
     ) -> Vec<ProfileDemand> {
-        let mut rows = BTreeMap::new();
-        for (profile, users) in &self.0 {
-            let means = Vec::from_iter(users.values().map(|record| (record.mean(), 1)));
-            let sizes = means.iter().map(|(mean, _)| *mean);
-            let row = ProfileDemand {
-                largest: sizes.fold(Resources::default(), Resources::max),
-                measured_users: u32::try_from(users.len()).unwrap_or(MAX_MEASURED_USERS),
-                typical: Resources::robust_mean(&means),
-                ..ProfileDemand::default()
-            };
-            rows.insert(profile, row);
-        }
+        let mut rows = BTreeMap::from_iter(
+            self.profiles
+                .iter()
+                .map(|(id, profile)| (id, profile.report(id))),
+        );
         for (profile, _, in_use) in attributable(sessions, measured) {
-            let row = rows.entry(profile).or_default();
-            row.largest = row.largest.max(in_use);
+            if let Some(row) = rows.get_mut(profile) {
+                row.largest = row.largest.max(in_use);
+            }
         }
-        let with_profile = |(profile, row): (&SessionProfileId, _)| ProfileDemand {
-            profile: Some(profile.clone()),
-            ..row
+        rows.into_values().collect()
+    }
+}
+
+impl Profile {
+    /// Replaces the record of a user, if this session is old enough to tell what they need.
+    fn record(&mut self, user: &Username, trace: &Trace, now: u64) {
+        let Some(memory_gb) = trace.size_gb(EARLY_STAGES, &self.curve) else {
+            return;
         };
-        rows.into_iter().map(with_profile).collect()
+        let tag = self
+            .users
+            .get(user)
+            .map_or_else(|| tag_of(user), |known| known.user.tag);
+        let need = Resources::from_gb_and_cores(memory_gb, trace.cores);
+        let record = Record {
+            user: MeasuredUser { tag, need },
+            observed: trace.observed,
+            last_seen: now,
+        };
+        self.users.insert(user.clone(), record);
+    }
+
+    fn report(&self, id: &SessionProfileId) -> ProfileDemand {
+        let users = Vec::from_iter(self.users.values().map(|record| record.user));
+        let needs = || users.iter().map(|user| user.need);
+        ProfileDemand {
+            profile: Some(id.clone()),
+            largest: needs().fold(Resources::default(), Resources::max),
+            measured_users: u32::try_from(users.len()).unwrap_or(MAX_MEASURED_USERS),
+            typical: needs()
+                .map(|need| (need, 1))
+                .collect::<proto::MeanNeed>()
+                .get(),
+            stages: self.curve.stages(),
+            users,
+            ..ProfileDemand::default()
+        }
     }
 }
 
 impl fmt::Display for Needs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (profile, users) in &self.0 {
+        for (profile, Profile { users, curve }) in &self.profiles {
             for (user, record) in users {
-                let (mean, observed) = (record.mean(), record.observed.as_secs());
-                write!(f, "{profile}\t{user}\t{}\t", mean.memory_mb)?;
-                writeln!(f, "{}\t{observed}\t{}", mean.millicores, record.last_seen)?;
+                let (need, observed) = (record.user.need, record.observed.as_secs());
+                write!(f, "{profile}\t{user}\t{}\t", need.memory_mb)?;
+                writeln!(f, "{}\t{observed}\t{}", need.millicores, record.last_seen)?;
+            }
+            if *curve != Curve::default() {
+                let json = serde_json::to_string(curve).map_err(|_never| fmt::Error)?;
+                writeln!(f, "{profile}\t\t{json}")?;
             }
         }
         Ok(())
     }
 }
 
-impl Record {
-    fn add(&mut self, in_use: Resources, elapsed: Duration, now: u64) {
-        self.observed = (self.observed + elapsed).min(AVERAGING_TIME);
-        let weight = elapsed.div_duration_f64(self.observed).min(1.0);
-        self.memory_gb += weight * (in_use.memory_gb() - self.memory_gb);
-        self.cores += weight * (in_use.cores() - self.cores);
-        self.last_seen = now;
-    }
-
-    fn mean(&self) -> Resources {
-        Resources::from_gb_and_cores(self.memory_gb, self.cores)
-    }
+fn tag_of(user: &Username) -> u8 {
+    let [tag] = runtime::sha256(user.as_str().as_bytes());
+    tag
 }
 
 /// Returns the sessions whose use belongs to a profile. A user's slice does not tell sessions of different profiles apart.
@@ -177,9 +242,6 @@ fn keep_most_recent<K: Clone + Ord, V>(
         entries.remove(&key);
     }
 }
-
-/// Long enough to include the busy and the quiet parts of a lesson.
-const AVERAGING_TIME: Duration = Duration::from_secs(2 * 3600);
 
 /// A class that meets once a week is still known after the holidays.
 const RECORD_LIFE: Duration = Duration::from_secs(35 * 24 * 3600);

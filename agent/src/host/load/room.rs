@@ -89,8 +89,7 @@ pub(super) fn cores_used(before: &GroupSample, group: &GroupSample, seconds: f64
 
 /// Returns the memory that a user needs with all pages in RAM, in bytes.
 pub(super) fn memory_needed(user: &GroupSample) -> Option<f64> {
-    let memory = user.memory?;
-    Some(bytes(memory.resident) + bytes(memory.returning().unwrap_or(0)))
+    Some(bytes(user.memory?.needed()))
 }
 
 /// Returns what users have in swap. If their slices don't tell, that is all that is in swap.

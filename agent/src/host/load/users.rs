@@ -1,8 +1,10 @@
 //! The memory and CPU time that the processes of each user take, measured when an operator asks.
 //!
-//! It reads `/proc`, which also covers servers on which users have no cgroup.
+//! The memory is that of the user's slice, as in the warning `memory-short`. The processes in `/proc` give the CPU time, and the
+//! memory of users without a slice.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,6 +13,8 @@ use runtime::procfs::{self, Stat, Status, TICK};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
+
+use super::cgroup::Cgroup;
 
 /// Measures the load of users. Callers share measurements.
 #[derive(Debug)]
@@ -120,7 +124,18 @@ fn read_processes() -> BTreeMap<u32, Counters> {
             sum.cpu_ticks += counters.cpu_ticks;
         }
     }
+    prefer_slices(&mut by_uid, Path::new("/sys/fs/cgroup"));
     by_uid
+}
+
+/// The sum over processes counts shared memory several times, and lacks what is in swap or in a tmpfs.
+fn prefer_slices(by_uid: &mut BTreeMap<u32, Counters>, cgroups: &Path) {
+    let all_users = Cgroup::root(cgroups).child("user.slice");
+    for (uid, counters) in by_uid {
+        if let Some(memory) = all_users.child(&format!("user-{uid}.slice")).memory() {
+            counters.memory_kb = memory.needed() / 1024;
+        }
+    }
 }
 
 /// Returns the real user ID and the counters of a process.
@@ -147,6 +162,30 @@ mod tests {
     use tokio::time::Instant;
 
     use super::{Sample, Stat, Status, UserLoad, counters_of};
+
+    #[test]
+    fn memory_is_that_of_the_slice_if_there_is_one() {
+        let cgroups = tempfile::tempdir().unwrap();
+        let slice = cgroups.path().join("user.slice/user-1000.slice");
+        std::fs::create_dir_all(&slice).unwrap();
+        for (name, text) in [
+            ("stat", "active_file 1024\n"),
+            ("current", "4096\n"),
+            ("swap.current", "2048\n"),
+        ] {
+            std::fs::write(slice.join(format!("memory.{name}")), text).unwrap();
+        }
+        let of_processes = super::Counters {
+            memory_kb: 99,
+            cpu_ticks: 0,
+        };
+        let mut by_uid = [(1000, of_processes), (1001, of_processes)].into();
+        super::prefer_slices(&mut by_uid, cgroups.path());
+        assert_eq!(
+            Vec::from_iter(by_uid.values().map(|it| it.memory_kb)),
+            [5, 99]
+        );
+    }
 
     #[test]
     fn load_is_private_memory_and_the_cpu_time_between_two_samples() {

@@ -237,6 +237,7 @@ fn session_counts_as_young_from_its_reservation_until_it_has_grown() {
         let rows = fixture.snapshot().state.demand.unwrap();
         Vec::from_iter(
             rows.iter()
+                .filter(|row| row.reserved + row.young > 0)
                 .map(|row| (row.profile.clone(), row.reserved, row.young)),
         )
     };
@@ -252,6 +253,8 @@ fn session_counts_as_young_from_its_reservation_until_it_has_grown() {
     assert_eq!(counts(&fixture), [(profile, 0, 1)]);
     fixture.pass(1);
     assert_eq!(counts(&fixture), []);
+    let rows = fixture.snapshot().state.demand.unwrap();
+    assert_eq!(rows[1].stages[0].sessions, 1);
 }
 
 #[test]

@@ -286,7 +286,7 @@ fn damaged_input_is_refused() {
     for (input, expected) in [
         (String::new(), "is not from"),
         (line[..line.len() - 9].to_owned(), "is incomplete"),
-        (line.replacen(":1,", ":3,", 1), "a later version"),
+        (line.replacen(":2,", ":3,", 1), "a later version"),
         (
             line.replace(&key, "/etc/x2go/pki/broker/leaf.key"),
             "can't be copied",

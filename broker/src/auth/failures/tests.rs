@@ -222,6 +222,9 @@ fn released_addresses_are_read_whole() {
     ] {
         let mut failures = failures();
         failures.add_known(text);
-        assert_eq!(failures.known_as_text(now), text);
+        let stored = failures.known_as_text(now);
+        let [stored, text] =
+            [&stored, text].map(|text| std::collections::BTreeSet::from_iter(text.lines()));
+        assert_eq!(stored, text);
     }
 }

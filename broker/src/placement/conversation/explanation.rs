@@ -141,8 +141,8 @@ mod tests {
 
     #[test]
     fn candidates_are_named_with_their_results() {
-        expect!["on s0, the least loaded of 8 candidates among 20 servers: load 0.18 (cpu 0.01, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 75; next best s12 0.31, s13 0.37, s3 0.37, s16 0.56"].assert_eq(&text(&farm(20), 0));
-        expect!["on s13, number 3 of 8 candidates among 20 servers: load 0.37 (cpu 0.20, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 60; s0 timed out; s12 timed out; next best s3 0.37, s16 0.56, s6 0.56, s8 0.71"].assert_eq(&text(&farm(20), 2));
+        expect!["on s0, the least loaded of 8 candidates among 20 servers: load 0.18 (cpu 0.01, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 75; next best s12 0.31, s13 0.39, s3 0.39, s16 0.63"].assert_eq(&text(&farm(20), 0));
+        expect!["on s13, number 3 of 8 candidates among 20 servers: load 0.39 (cpu 0.20, memory 0.01, growth 0.18, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 60; s0 timed out; s12 timed out; next best s3 0.39, s16 0.63, s6 0.63, s8 0.81"].assert_eq(&text(&farm(20), 2));
     }
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
         members[0].placed = 9;
         members[2].state = sized(16, 20.0);
         members[3].state.load.as_mut().unwrap().memory_used_mb = 65_000;
-        expect!["on s1, number 2 of 4 candidates: load 0.25 (cpu 0.07, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 70; next best s0 0.18 (over its share), s2 4.39 (short of cores), s3 4.42 (short of memory)"].assert_eq(&text(&members, 0));
+        expect!["on s1, number 2 of 4 candidates: load 0.25 (cpu 0.07, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 70; next best s0 0.18 (over its share), s2 5.95 (short of cores), s3 4.42 (short of memory)"].assert_eq(&text(&members, 0));
     }
 
     #[test]

@@ -134,19 +134,30 @@ fn many_failing_preferred_servers_do_not_use_up_the_requests() {
 }
 
 #[test]
-fn guess_causes_no_overflow_but_a_measured_need_does() {
-    for (measured_users, expected) in [(4, "s1"), (5, "s0")] {
+fn preference_yields_to_the_first_class_of_a_profile() {
+    // The server has 64 GB. Until they are measured, sessions count with 8 GB, unless no agent can measure them.
+    for (measured_users, memory_gb, young, expected) in [
+        (0, 0.5, 6, "s1"),
+        (0, 0.5, 7, "s0"),
+        (0, 0.0, 30, "s1"),
+        (5, 0.5, 30, "s1"),
+        (5, 16.0, 3, "s0"),
+    ] {
         let row = ProfileDemand {
             profile: Some(profile("cad")),
-            young: 4,
+            young,
             measured_users,
-            typical: gb(16.0),
-            largest: gb(16.0),
+            typical: gb(memory_gb),
+            largest: gb(memory_gb),
             ..ProfileDemand::default()
         };
         let mut members = loaded(&[0, 0]);
         members[1].state = with_demand(sized(16, 0.0), [row]);
-        assert_eq!(talk(&members, &[&[1]], "").0, expected);
+        assert_eq!(
+            talk(&members, &[&[1]], "").0,
+            expected,
+            "{young} of {memory_gb}"
+        );
     }
 }
 
@@ -181,7 +192,7 @@ fn preferences_work_among_5000_servers() {
 fn explanation_names_the_entry() {
     let (_, text, _) = talk(&loaded(&[0, 13, 5]), &[&[1], &[2]], "");
     let expected = expect_test::expect![
-        "on s2, preferred as @second, the only server: load 0.50 (cpu 0.33, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 50; no room on the preferred @first; next best s0 0.18, s1 1.36"
+        "on s2, preferred as @second, the only server: load 0.54 (cpu 0.33, memory 0.01, growth 0.22, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 50; no room on the preferred @first; next best s0 0.18, s1 1.63"
     ];
     expected.assert_eq(&text);
 }

@@ -1,7 +1,7 @@
 //! Tests of the score: tables and properties.
 
 use proptest::prelude::{any, prop_assert, proptest};
-use proto::{Counts, Load, NodeState, ProfileDemand, Resources};
+use proto::{Counts, Load, NodeState, ProfileDemand, Resources, Stage};
 
 use super::{Estimates, Score, Shortage};
 use crate::placement::testing::{gb, profile, ready, sized, with_demand};
@@ -118,6 +118,68 @@ fn young_sessions_count_with_the_need_of_their_profile() {
             "{young} {reserved}: {score:?}"
         );
     }
+}
+
+#[test]
+fn older_sessions_count_with_the_growth_that_is_still_to_come() {
+    // A session has 1 GB after half an hour, 3 GB after an hour, and 4 GB in the end.
+    for (sessions, grown_mb, expected_gb) in [
+        ([0, 0, 0], 0, 0.0),
+        ([2, 0, 0], 0, 6.0),
+        ([0, 2, 1], 1500, 4.5),
+        ([0, 2, 0], 9000, 2.0),
+    ] {
+        let stage = |(sessions, typical_mb)| Stage {
+            sessions,
+            grown_mb,
+            measured_sessions: 5,
+            typical_mb,
+        };
+        let row = ProfileDemand {
+            profile: Some(profile("cad")),
+            measured_users: 5,
+            typical: gb(4.0),
+            largest: gb(4.0),
+            stages: sessions
+                .into_iter()
+                .zip([0, 2000, 1000])
+                .map(stage)
+                .collect(),
+            ..ProfileDemand::default()
+        };
+        let state = with_demand(ready(COUNTS, LOAD), [row]);
+        let score = Score::from_state(
+            &state,
+            Some(&profile("cad")),
+            &Estimates::from_states(&[&state]),
+        );
+        assert!(
+            near(score.memory, (31.0 + 4.0 + expected_gb) / 62.0),
+            "{sessions:?}: {score:?}"
+        );
+    }
+}
+
+#[test]
+fn server_without_cores_comes_before_one_without_memory_to_spare() {
+    let without_cores = score(|_, load| load.predicted = Some(30.0));
+    assert!(
+        without_cores
+            .order(&score(|_, load| load.memory_used_mb = 50_000))
+            .is_gt()
+    );
+    assert!(
+        without_cores
+            .order(&score(|_, load| load.memory_used_mb = 52_000))
+            .is_lt()
+    );
+    let with_neither =
+        score(|_, load| (load.predicted, load.memory_used_mb) = (Some(30.0), 52_000));
+    assert!(
+        with_neither
+            .order(&score(|_, load| load.memory_used_mb = 59_000))
+            .is_lt()
+    );
 }
 
 #[test]

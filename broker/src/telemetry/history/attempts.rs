@@ -1,54 +1,11 @@
 //! The last logins and refusals at this broker, for operators.
 
-use std::net::IpAddr;
-
 use proto::operator::{Event, EventKind};
 use proto::{LoginClient, has_normal_form, normal_form};
-use serde::{Deserialize, Serialize};
 
-use super::{Lists, event_of};
-use crate::net::{ClientAddress, site_of};
-use crate::telemetry::recent::{Entry, Item, Recent, Stored, ranked_by_site};
-
-/// How a request for access has ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Access {
-    LoggedIn,
-    Refused(String),
-    /// The name comes from the OpenID provider, so it is no password.
-    RefusedAfterSignOn(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Attempt {
-    /// As typed, so it may be a password.
-    pub(crate) user: String,
-    pub(crate) client: IpAddr,
-    /// Whether `client` has only passed the request on, from an unknown address.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_behind: bool,
-    /// None for the operator page.
-    pub(crate) client_kind: Option<LoginClient>,
-    pub(crate) access: Access,
-}
-
-impl Item for Attempt {
-    fn user(&self) -> &str {
-        &self.user
-    }
-
-    fn site(&self) -> Option<IpAddr> {
-        Some(site_of(self.client))
-    }
-
-    fn size(&self) -> usize {
-        match &self.access {
-            Access::LoggedIn => self.user.len(),
-            Access::Refused(why) | Access::RefusedAfterSignOn(why) => self.user.len() + why.len(),
-        }
-    }
-}
+use super::{Access, Attempt, Lists, event_of};
+use crate::net::ClientAddress;
+use crate::telemetry::recent::{Entry, Recent, Stored, ranked_by_site};
 
 impl Lists {
     pub(super) fn add_attempt(&mut self, attempt: Attempt, time: u64) {

@@ -388,11 +388,11 @@ mod tests {
 
     #[test]
     fn report_is_found_after_the_output_of_a_shell() {
-        let output = b"Hello\n\xff!x2gobroker-screen shows ann-50-1_stDMATE_dp24\nRFB 003.008\n";
+        let output = b"Hello\n\xff!x2gobroker-screen frames ann-50-1_stDMATE_dp24\nRFB 003.008\n";
         let (report, rest) = split_report(output).unwrap();
         assert_eq!(
             report.to_string(),
-            "x2gobroker-screen shows ann-50-1_stDMATE_dp24"
+            "x2gobroker-screen frames ann-50-1_stDMATE_dp24"
         );
         assert_eq!(rest, b"RFB 003.008\n");
         assert!(split_report(&output[..40]).is_none());

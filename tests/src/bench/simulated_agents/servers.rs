@@ -94,6 +94,19 @@ fn demand() -> Demand {
         largest: Resources::from_gb_and_cores(4.0, 1.0),
         measured_users: 20,
         typical: Resources::from_gb_and_cores(f64::from(n), 0.2),
+        users: Vec::from_iter((0..20).map(|tag| proto::MeasuredUser {
+            tag,
+            need: Resources::from_gb_and_cores(f64::from(n), 0.2),
+        })),
+        stages: vec![
+            proto::Stage {
+                sessions: 1,
+                grown_mb: 0,
+                measured_sessions: 20,
+                typical_mb: 0
+            };
+            proto::N_STAGES
+        ],
     };
     (1..=4).map(row).collect()
 }

@@ -95,7 +95,7 @@ fn archive_keeps_names_and_links_and_reports_what_it_lacks() {
     assert_eq!(
         json!(closed)["warning"],
         "Left out because of their permissions, type or name: top/..\\x, top/pipe. \
-         Stored without their contents, as links that lead out of the folder: top/loop"
+         Stored without their contents, as links that lead out of the folder: top/loop."
     );
 }
 

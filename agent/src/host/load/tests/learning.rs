@@ -77,13 +77,14 @@ fn sizes(row: &ProfileDemand) -> (u32, f64, f64) {
 fn only_grown_running_sessions_of_one_profile_are_measured() {
     let young = GROWTH_TIME.as_secs() / 60 - 1;
     let (_, last) = after_ten_minutes(&[
-        ("alice", "cad", young + 1, 4),
+        ("alice", "cad", 120, 4),
         ("bob", "cad", 600, 6),
         ("carol", "cad", young, 9),
         ("dave", "cad", 600, -1),
         ("erin", "cad", 600, 20),
         ("erin", "office", 600, 20),
         ("frank", "", 600, 20),
+        ("grace", "cad", 119, 1),
     ]);
     let [cad] = &last.profiles[..] else {
         panic!("{last:?}")
@@ -98,28 +99,109 @@ fn only_grown_running_sessions_of_one_profile_are_measured() {
     assert_eq!(young, [("carol-cad", 9000)]);
 }
 
-#[test]
-fn one_user_cannot_move_the_need_of_a_profile_far() {
-    let others = ["alice", "bob", "carol"].map(|name| (name, "cad", 60, 2));
-    let (mut meter, _) = after_ten_minutes(&others);
-    // However long and often that user comes.
-    for minute in 1..100 {
-        measure(&mut meter, 120 * minute, &[("mallory", "cad", 60, 90)]);
+/// Lets a user work for so many minutes, with the GB that `size` gives for each. Returns the report after the logout.
+fn visit(
+    meter: &mut Meter,
+    name: &str,
+    start: u64,
+    minutes: u64,
+    size: fn(u64) -> i64,
+) -> ProfileDemand {
+    for minute in 0..minutes {
+        measure(
+            meter,
+            start + minute,
+            &[(name, "cad", minute, size(minute))],
+        );
     }
-    let last = measure(&mut meter, 12_000, &[]);
-    assert_eq!(sizes(&last.profiles[0]), (4, 2.5, 90.0));
+    measure(meter, start + minutes, &[]).profiles.remove(0)
+}
+
+#[test]
+fn session_counts_with_the_size_that_it_reaches_and_tells_when_it_grew() {
+    let mut meter = Meter::default();
+    // It loads its data after 35 minutes, and closes its program before the logout.
+    let lesson = |minute| if (35..80).contains(&minute) { 5 } else { 1 };
+    let row = visit(&mut meter, "alice", 0, 90, lesson);
+    assert_eq!(sizes(&row), (1, 5.0, 5.0));
+    let growth = Vec::from_iter(row.stages.iter().map(|it| (it.typical_mb + 50) / 100));
+    assert_eq!(growth, [0, 40, 0, 0, 0, 0, 0, 0, 0]);
+
+    let (read, n_skipped) = Needs::parse(&meter.needs().to_string());
+    let after_restart = measure(&mut Meter::new(read), 99, &[]).profiles;
+    assert_eq!((&after_restart[..], n_skipped), (&[row][..], 0));
+
+    // A later session replaces the record, and a spike of a minute hardly counts.
+    let row = visit(&mut meter, "alice", 1000, 90, |minute| {
+        if minute == 50 { 6 } else { 2 }
+    });
+    assert!(
+        row.measured_users == 1 && row.typical.memory_mb < 3500,
+        "{row:?}"
+    );
+}
+
+#[test]
+fn user_has_the_same_tag_on_each_server_and_shares_it_with_many() {
+    let tag = |name: &str| after_ten_minutes(&[(name, "cad", 600, 1)]).1.profiles[0].users[0].tag;
+    assert_eq!(tag("alice"), tag("alice"));
+    let tags = Vec::from_iter((0..2000).map(|n| tag(&format!("user{n}"))));
+    let n_equal = tags.iter().filter(|other| **other == tag("alice")).count();
+    assert!((2..30).contains(&n_equal), "{n_equal}");
+}
+
+#[test]
+fn cpu_demand_is_unknown_without_accounting() {
+    let mut meter = Meter::default();
+    let sessions = [LiveSession {
+        id: SessionId::parse("alice-50").unwrap(),
+        user: user("alice"),
+        profile: SessionProfileId::parse("cad").ok(),
+        age: Duration::from_hours(5),
+        active: Some(Duration::from_hours(5)),
+    }];
+    let mut millicores = |minute: u64, cpu_time| {
+        let memory = Some(GroupMemory {
+            resident: GB,
+            ..GroupMemory::default()
+        });
+        let users = [(
+            user("alice"),
+            GroupSample {
+                cpu_time,
+                core_limit: None,
+                memory,
+            },
+        )]
+        .into();
+        let sample = Sample {
+            mhz: 2400,
+            users,
+            ..Sample::default()
+        };
+        meter.measure(sample, &sessions, time(60 * minute)).profiles[0]
+            .typical
+            .millicores
+    };
+    assert_eq!([0, 10].map(|minute| millicores(minute, None)), [0, 0]);
+    // An idle session is told from an unknown one.
+    assert_eq!(
+        [20, 30].map(|minute| millicores(minute, Some(Duration::ZERO))),
+        [0, 1]
+    );
 }
 
 #[test]
 fn needs_are_kept_for_five_weeks_and_within_bounds() {
-    let (mut meter, _) = after_ten_minutes(&[("alice", "cad", 60, 4)]);
+    let (mut meter, _) = after_ten_minutes(&[("alice", "cad", 600, 4)]);
     let day = 24 * 60;
+    measure(&mut meter, 11, &[]);
     assert_eq!(measure(&mut meter, 34 * day, &[]).profiles.len(), 1);
     assert_eq!(measure(&mut meter, 36 * day, &[]).profiles, []);
 
     for n in 1..200 {
         let (name, profile) = (format!("user{n}"), format!("profile{n}"));
-        let rows = [(&*name, "cad", 60, 4), ("alice", &profile, 60, 1)];
+        let rows = [(&*name, "cad", 600, 4), ("alice", &profile, 600, 1)];
         measure(&mut meter, 36 * day + n, &rows);
     }
     let profiles = measure(&mut meter, 37 * day, &[]).profiles;
@@ -142,7 +224,7 @@ async fn needs_survive_a_restart_and_a_damaged_line() {
         LoadMonitor::new(reader, state.path(), clock)
     };
     let mut monitor = start();
-    (monitor.meter, _) = after_ten_minutes(&[("alice", "cad", 60, 4), ("bob", "cad", 60, 6)]);
+    (monitor.meter, _) = after_ten_minutes(&[("alice", "cad", 600, 4), ("bob", "cad", 600, 6)]);
     monitor.save();
     let file = state.path().join(NEEDS_FILE);
     let saved = std::fs::read_to_string(&file).unwrap();

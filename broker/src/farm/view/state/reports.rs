@@ -173,7 +173,7 @@ impl FarmState {
     /// Warns about a server that would get more than its share of new sessions.
     pub(in crate::farm::view) fn over_share(&mut self, node: &NodeId, now: Instant) {
         if self.record(node).claim_warning(now) {
-            warn!(%node, "a server would get more than its share of new sessions, so others are preferred; if it is much larger than they are, set max-server-cores and max-server-memory; otherwise, unless it was empty, check the load that it reports");
+            warn!(%node, "a server would get more than its share of new sessions, so others are preferred; unless it was empty, check the load that it reports");
         }
     }
 
