@@ -133,7 +133,7 @@ impl<T: Item> Recent<T> {
         }
     }
 
-    /// Puts the entries of an earlier run before those of this one. `earlier` comes from [`Self::empty_like`].
+    /// Puts the entries of an earlier run before those of this one. Both lists have the same limit.
     pub(crate) fn prepend(&mut self, earlier: Self) {
         for entry in std::mem::replace(self, earlier).entries {
             self.push_entry(entry);
