@@ -164,10 +164,14 @@ fn mean_of_users(rows: &[&ProfileDemand]) -> (u32, Resources) {
 
 /// Among three or more servers, a single one cannot move a mean beyond twice the largest of the others, or below half the smallest.
 fn bounded_by_servers(mean: u32, rows: &[&ProfileDemand], amount: fn(Resources) -> u32) -> u32 {
+    // A server that lists users counts, whatever mean it claims.
+    let has_measured = |row: &&&ProfileDemand| {
+        amount(row.typical) > 0 || row.users.iter().any(|user| amount(user.need) > 0)
+    };
     let mut means = Vec::from_iter(
         rows.iter()
-            .map(|row| amount(row.typical))
-            .filter(|it| *it > 0),
+            .filter(has_measured)
+            .map(|row| amount(row.typical)),
     );
     means.sort_unstable();
     match means[..] {

@@ -103,6 +103,16 @@ fn one_server_cannot_move_a_measured_need_far() {
 }
 
 #[test]
+fn server_cannot_escape_the_bound_by_claiming_no_mean() {
+    let liar = server(ProfileDemand {
+        typical: Resources::default(),
+        ..row(6..70, gb(4e6))
+    });
+    let need = estimate(&[measured(0..3, 4.0), measured(3..6, 4.0), liar]).need();
+    assert_eq!(need.memory_mb, 8000);
+}
+
+#[test]
 fn order_of_the_servers_does_not_matter() {
     let mut states = [(7, 1.3), (2, 9.1), (30, 2.2), (7, 0.7)].map(|(n, gb)| measured(0..n, gb));
     let first = estimate(&states);
