@@ -159,7 +159,8 @@ fn refused_proofs(server: &NodeView, now: Moment) -> Option<Problem> {
 }
 
 fn too_old(member: &Member) -> Option<Problem> {
-    let (role, version) = (member.role, &member.advert.software);
+    let role = member.role;
+    let version = &member.advert.software;
     is_too_old(version).then(|| {
         let version = runtime::printable(version);
         let text = format!(

@@ -57,7 +57,8 @@ impl From<Resources> for Outlook {
 impl Outlook {
     /// Returns the memory that a young session will gain later, and that which these older ones together will still gain.
     fn later_growth_gb(&self, stages: &[Stage]) -> (f64, f64) {
-        let (mut later, mut of_older) = (0.0, 0.0);
+        let mut later = 0.0;
+        let mut of_older = 0.0;
         for (idx, growth_mb) in self.growth_mb.iter().enumerate().rev() {
             let growth = gb((*growth_mb).into());
             if let Some(stage) = stages.get(idx) {

@@ -112,7 +112,8 @@ impl Week {
     /// Returns the entries of `broker-prefer` that apply to a session.
     pub(super) fn preferred(&self, session: &Session) -> Vec<Vec<usize>> {
         let n_servers = self.machines.len();
-        let (first_half, second_half) = (0..n_servers / 2, n_servers / 2..n_servers);
+        let first_half = 0..n_servers / 2;
+        let second_half = n_servers / 2..n_servers;
         match self.kind {
             Kind::Office | Kind::Kept | Kind::HeavyUsers | Kind::Jobs => Vec::new(),
             Kind::Sites if session.user.is_multiple_of(3) => vec![second_half.collect()],

@@ -98,7 +98,8 @@ impl Needs {
             trace.end(&mut profile.curve);
             profile.record(&user, &trace, now);
         }
-        let (mut grown, mut in_use_now) = (BTreeMap::new(), BTreeSet::new());
+        let mut grown = BTreeMap::new();
+        let mut in_use_now = BTreeSet::new();
         for (id, session, in_use) in attributable(sessions, measured) {
             in_use_now.insert(id);
             let new = || {
@@ -191,7 +192,8 @@ impl fmt::Display for Needs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (profile, Profile { users, curve }) in &self.profiles {
             for (user, record) in users {
-                let (need, observed) = (record.user.need, record.observed.as_secs());
+                let need = record.user.need;
+                let observed = record.observed.as_secs();
                 write!(f, "{profile}\t{user}\t{}\t", need.memory_mb)?;
                 writeln!(f, "{}\t{observed}\t{}", need.millicores, record.last_seen)?;
             }

@@ -120,7 +120,8 @@ fn times_with_more_sessions(these: &ByProfile, others: &ByProfile) -> Times {
         }
     }
     changes.sort_unstable();
-    let (mut lead, mut spans) = (0, Vec::new());
+    let mut lead = 0;
+    let mut spans = Vec::new();
     for [(time, change), (next, _)] in changes.array_windows() {
         lead += change;
         spans.extend((lead > 0).then_some([*time, *next]));

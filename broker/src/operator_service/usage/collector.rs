@@ -308,7 +308,8 @@ impl Collector {
         let activity = Activity::of_answer(answer.series, from);
         let gaps = Vec::from_iter(answer.gaps.iter().map(|gap| [gap.from, gap.until]));
         let complete = Times::from(gaps).inverse();
-        let (mut start, mut begin) = (from, within(answer.begin.unwrap_or(from)));
+        let mut start = from;
+        let mut begin = within(answer.begin.unwrap_or(from));
         let mut part = |name: &str, end: u64, told_until: u64, presence| {
             let record = Record {
                 begin,

@@ -45,7 +45,8 @@ pub(super) fn wait_for_desktop<'a>(
         .filter(may_have_desktop)
         .take(MAX_PROBED)
         .collect();
-    let (user, patience) = (facts.applicant.user, facts.policy.other_server_after);
+    let user = facts.applicant.user;
+    let patience = facts.policy.other_server_after;
     let is_awaited = |server: &NodeView| facts.view.is_awaited(server, user, patience, asked_at);
     let awaited = silent
         .iter()

@@ -54,7 +54,8 @@ pub(super) async fn show(
                 .map_err(|error| text_of(&error))
         })
     };
-    let (farm, now) = (&page.sources.farm, frame.now);
+    let farm = &page.sources.farm;
+    let now = frame.now;
     let mut changes = Changes(vec![0; (now - from).try_into().unwrap_or_default()]);
     let problem = match collector(farm, now).await {
         Ok(collector) => {
