@@ -64,7 +64,12 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".x2go.operator.v1.EventKind",
             "#[derive(serde::Deserialize)] #[serde(rename_all = \"kebab-case\")]",
         )
+        .type_attribute(
+            ".x2go.broker.v1.AttemptStage",
+            "#[derive(serde::Serialize, serde::Deserialize)] #[serde(rename_all = \"kebab-case\")]",
+        )
         .field_attribute(".x2go.operator.v1.Event.kind", "#[serde(skip)]")
+        .field_attribute(".x2go.operator.v1.Event.stage", "#[serde(skip)]")
         .field_attribute(".x2go.operator.v1.Event.is_resume", "#[serde(skip)]")
         .field_attribute(".x2go.operator.v1.Event.is_over_ssh", "#[serde(skip)]")
         .field_attribute(".x2go.operator.v1.CheckLoginResponse.ssh", "#[serde(skip)]")

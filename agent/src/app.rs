@@ -54,7 +54,7 @@ use crate::service::{ADMISSION_LOG_PERIOD, AgentService, MAX_WATCHES};
 use crate::shim_client::ShimClient;
 use crate::steps::Steps;
 use crate::usage::UsageLog;
-use crate::{host, keys};
+use crate::{attempts, host, keys};
 
 /// An agent that is ready to run.
 #[derive(Debug)]
@@ -178,6 +178,13 @@ impl App {
                 rest.stop_token(),
             ),
         );
+        if config.file.check_session_owners {
+            let observing = attempts::observe(inventory.clone());
+            let stop = rest.stop_token();
+            rest.add("stages of attempts", async move {
+                stop.run_until_cancelled(observing).await;
+            });
+        }
         let correcting = disconnected::run(inventory.clone(), shim.clone());
         let stop = rest.stop_token();
         rest.add("disconnected sessions", async move {

@@ -21,6 +21,7 @@
 
 pub mod access;
 pub mod app;
+mod attempts;
 mod check;
 pub mod cli;
 pub mod config;

@@ -87,7 +87,8 @@ pub use session::{
 pub use spelling::spellings_of;
 pub use staff::{Permission, StaffRole};
 pub use start::{
-    Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED, StartReport,
+    AttemptStage, Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED,
+    StartReport,
 };
 pub use step::{Outcome, ReportedStep, Step, StepResult};
 pub use text::Text;

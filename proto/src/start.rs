@@ -7,7 +7,7 @@ use crate::code::Code;
 use crate::profile::SessionProfileId;
 use crate::user::Username;
 use crate::v1;
-pub use crate::v1::Elsewhere;
+pub use crate::v1::{AttemptStage, Elsewhere};
 
 /// The latest starts of sessions on one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub struct StartReport {
     pub working: BTreeMap<SessionProfileId, u64>,
     /// The users who get no session because of their account or their home, each with the cause.
     pub obstacles: BTreeMap<Username, Code>,
+    /// The attempts that have no picture yet, and have not failed.
+    pub under_way: BTreeMap<Username, AttemptStage>,
 }
 
 /// A user whom a server admitted, but who got no session that lasted.
@@ -27,14 +29,63 @@ pub struct FailedStart {
     pub profile: Option<SessionProfileId>,
     /// When the session began, or the user was admitted, in milliseconds since 1970.
     pub time: u64,
-    /// How many seconds the session lasted. None if there was none.
+    /// How many seconds the session lasted, if it has ended right after its start.
     pub lasted: Option<u32>,
     pub elsewhere: Elsewhere,
     /// Whether a login check fails for this user.
     pub has_known_cause: bool,
+    pub stage: AttemptStage,
+    /// Whether the user was offered a session. Such a failure says nothing about new sessions.
+    pub is_resume: bool,
+}
+
+impl AttemptStage {
+    /// Returns what to append to the description of an attempt.
+    pub fn remark(self) -> &'static str {
+        match self {
+            Self::Unspecified => "",
+            Self::Sent => "; last stage: sent to the server",
+            Self::LoggedIn => "; last stage: logged in over SSH",
+            Self::Started => "; last stage: session started",
+            Self::Connected => "; last stage: picture connected",
+        }
+    }
+
+    /// Lists what lies between this stage and the next one.
+    pub fn suspects(self) -> &'static str {
+        match self {
+            Self::Unspecified => {
+                "the network, sshd's other settings, PAM's rules, login files, and x2goserver's installation"
+            }
+            Self::Sent => {
+                "the server's name and host key at the client, the network, sshd's other settings, and PAM's rules"
+            }
+            Self::LoggedIn => {
+                "PAM's rules for sessions, sshd's other settings such as ForceCommand, login files, ~/.x2go and \
+                 ~/.Xauthority, and x2goserver's installation and settings"
+            }
+            Self::Started => {
+                "nxproxy and the X server on the user's computer, sshd's other settings such as PermitOpen, a firewall on \
+                 the server's loopback interface, and x2goserver's installation and settings"
+            }
+            Self::Connected => {
+                "the program, login files, and x2goserver's installation and settings"
+            }
+        }
+    }
 }
 
 impl StartReport {
+    /// Returns whether the user's last session has had no client.
+    pub fn lacks_picture(&self, user: &Username) -> bool {
+        let failed = self.failure_of(user).map(|failed| &failed.stage);
+        self.under_way.get(user).or(failed) == Some(&AttemptStage::Started)
+    }
+
+    pub fn failure_of(&self, user: &Username) -> Option<&FailedStart> {
+        self.failed.iter().find(|start| start.user == *user)
+    }
+
     /// Returns the failed starts that another report lacks.
     pub fn failed_since<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a FailedStart> {
         let is_new = |start: &&FailedStart| !other.failed.iter().any(|known| known.is_same(start));
@@ -48,6 +99,16 @@ impl FailedStart {
         (&self.user, self.time, self.lasted) == (&other.user, other.time, other.lasted)
     }
 
+    /// Says what has happened, for operators.
+    pub fn symptom(&self) -> String {
+        match (self.lasted, self.stage) {
+            (Some(seconds), _) => format!("the session ended after {seconds} s"),
+            (None, AttemptStage::Started) => "no picture connected".to_owned(),
+            (None, _) if self.is_resume => "no session was resumed".to_owned(),
+            (None, _) => "no session was started".to_owned(),
+        }
+    }
+
     /// Returns None if the user is invalid.
     pub fn from_wire(wire: &v1::FailedStart) -> Option<Self> {
         Some(Self {
@@ -57,6 +118,8 @@ impl FailedStart {
             lasted: wire.lasted_seconds,
             elsewhere: wire.elsewhere(),
             has_known_cause: wire.has_known_cause,
+            stage: wire.stage(),
+            is_resume: wire.is_resume,
         })
     }
 }
@@ -84,6 +147,8 @@ impl From<&FailedStart> for v1::FailedStart {
             time: start.time,
             elsewhere: start.elsewhere.into(),
             has_known_cause: start.has_known_cause,
+            stage: start.stage.into(),
+            is_resume: start.is_resume,
         }
     }
 }
@@ -101,7 +166,12 @@ impl From<&StartReport> for v1::StartReport {
             user: user.to_string(),
             code: code.to_string(),
         });
+        let under_way = report.under_way.iter().map(|(user, stage)| v1::Attempt {
+            user: user.to_string(),
+            stage: (*stage).into(),
+        });
         Self {
+            under_way: under_way.take(MAX_UNDER_WAY).collect(),
             failed: report.failed.iter().map(Into::into).collect(),
             working: working.collect(),
             obstacles: obstacles.collect(),
@@ -115,7 +185,11 @@ impl From<v1::StartReport> for StartReport {
         let failed = wire.failed.iter().take(MAX_FAILED_STARTS);
         let working = wire.working.iter().take(MAX_WORKING_PROFILES);
         let obstacles = wire.obstacles.iter().take(MAX_FAILED_STARTS);
+        let under_way = wire.under_way.iter().take(MAX_UNDER_WAY);
         Self {
+            under_way: under_way
+                .filter_map(|entry| Some((Username::parse(&entry.user).ok()?, entry.stage())))
+                .collect(),
             failed: failed.filter_map(FailedStart::from_wire).collect(),
             working: working
                 .filter_map(|entry| {
@@ -140,3 +214,5 @@ pub const START_SETTLED: Duration = Duration::from_secs(15);
 pub const MAX_FAILED_STARTS: usize = 32;
 /// More profiles than one server is in.
 pub const MAX_WORKING_PROFILES: usize = 1000;
+/// More logins than one server takes in a minute.
+const MAX_UNDER_WAY: usize = 1000;

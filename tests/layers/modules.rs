@@ -139,6 +139,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "queue",
             "operations",
             "notices",
+            "attempts",
             "expiry",
             "expiry/evacuation",
             "expiry/forgotten",

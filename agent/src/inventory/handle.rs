@@ -347,6 +347,21 @@ impl Inventory {
         }
     }
 
+    /// Returns the users who have not logged in since they were sent here, each with that time.
+    pub(crate) fn awaited_logins(&self) -> Vec<(Username, std::time::Instant)> {
+        self.lock().0.awaited_logins()
+    }
+
+    /// Notes that sshd has let a user in.
+    pub(crate) fn see_login(&self, user: &Username) {
+        self.change(|state, _| state.see_login(user));
+    }
+
+    /// Takes the local ports of all TCP connections.
+    pub(crate) fn see_connections(&self, ports: &BTreeSet<u16>) {
+        self.change(|state, now| state.see_connections(ports, now.instant));
+    }
+
     /// Notes that a login check fails for a user, so that their failed start is not held against this server.
     pub(crate) fn excuse(&self, user: &Username) {
         self.change(|state, now| state.starts.excuse(user, now.instant));
@@ -460,7 +475,7 @@ impl Inventory {
 fn log_failed_starts(last: &Snapshot, next: &Snapshot) {
     for failed in next.starts.failed_since(&last.starts) {
         let profile = failed.profile.as_ref().map(SessionProfileId::as_str);
-        tracing::warn!(user = %failed.user, profile, lasted = failed.lasted, "an admitted user got no session that lasted");
+        tracing::warn!(user = %failed.user, profile, lasted = failed.lasted, stage = ?failed.stage, "an admitted user got no session that lasted");
     }
 }
 

@@ -1,6 +1,7 @@
 //! State and rules of the inventory, without clocks and other I/O.
 
 pub(super) mod admission;
+mod attempts;
 mod blame;
 mod calls;
 mod entry;
@@ -16,9 +17,9 @@ use std::time::{Duration, Instant};
 use proto::notice::Notices;
 use proto::v1::ClientKind;
 use proto::{
-    AtDeadline, Client, Counts, Demand, Drain, Generation, Load, NodeState, Problem, Readiness,
-    Session, SessionId, SessionProfileId, SessionRecord, SessionState, StartReport, Username,
-    Version,
+    AtDeadline, AttemptStage, Client, Counts, Demand, Drain, Generation, Load, NodeState, Problem,
+    Readiness, Session, SessionId, SessionProfileId, SessionRecord, SessionState, StartReport,
+    Username, Version,
 };
 
 use super::demand::{LiveSession, Measurement};
@@ -81,8 +82,10 @@ pub(super) struct State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reservation {
     until: Instant,
-    /// Since when the user should start a session. None if they may not want one.
+    /// Since when the user should start or resume a session. None if they may not want one.
     awaited_since: Option<Instant>,
+    /// How far the user has got since then.
+    stage: AttemptStage,
     /// The profile of the session. xpra sessions have none.
     pub(super) profile: Option<SessionProfileId>,
     /// The profile of a start that is known to be under way. It overrides the profile of later requests.
@@ -119,6 +122,8 @@ impl Now {
             profile,
             begun,
             time,
+            stage: AttemptStage::Unspecified,
+            is_resume: false,
         }
     }
 }
@@ -241,6 +246,9 @@ impl State {
             let id = record.id.clone();
             let last_used = reading.last_used(&record);
             let mut entry = if let Some(known) = previous.remove(&id) {
+                if known.record.state != record.state {
+                    self.note_change(&record, now);
+                }
                 known.updated(record, now.instant)
             } else if is_first {
                 // It may have started while no agent ran.
@@ -342,10 +350,11 @@ impl State {
             if reservation.until <= now.instant
                 && let Some(since) = reservation.awaited_since
             {
-                let start = now.start(user.clone(), reservation.profile.clone(), since);
-                self.starts.miss(start, Sign::NeverCame);
+                self.starts
+                    .miss(reservation.attempt(user, since, now), Sign::NeverCame);
             }
         }
+        self.expire_resumes(now);
         self.reservations
             .retain(|_, reservation| reservation.until > now.instant);
         self.starts.settle(now.instant);
@@ -423,7 +432,7 @@ impl State {
                 .collect(),
             lacks_x2go_sessions: !self.was_read,
             reserved: self.reservations.keys().cloned().collect(),
-            starts: self.starts.report(),
+            starts: self.starts.report(self.under_way()),
             blame: self.starts.blame(now.instant),
             shortage: self
                 .measurement

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use proto::notice::{Kind, Notice};
 use proto::screen::{BrowserAccess, BrowserSshd};
 use proto::v1::watch_event::What;
-use proto::{FailedStart, Problem, Session, SessionId, Username, v1};
+use proto::{FailedStart, Problem, Session, SessionId, SessionState, Username, v1};
 use runtime::{Clock, milliseconds};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -149,7 +149,13 @@ fn new_notices<'a>(
 /// Returns the starts that have failed since the last snapshot, and those that were only slow.
 fn new_failures(before: &Snapshot, now: &Snapshot) -> Vec<v1::FailedStart> {
     let has_started = |failed: &&FailedStart| {
-        let is_new = |it: &Session| it.user == failed.user && !before.sessions.contains_key(&it.id);
+        let is_new = |it: &Session| {
+            let known = before.sessions.get(&it.id);
+            let is_resumed = |known: &Session| {
+                (known.state, it.state) == (SessionState::Suspended, SessionState::Running)
+            };
+            it.user == failed.user && known.is_none_or(is_resumed)
+        };
         failed.lasted.is_none()
             && !before.reserved.contains(&failed.user)
             && now.sessions.values().any(is_new)

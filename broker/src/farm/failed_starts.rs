@@ -42,12 +42,14 @@ async fn tell(server: &NodeView, starts: &[FailedStart]) {
     }
 }
 
-/// Returns the failed starts of all servers whose reports are current.
+/// Returns the failed starts of new sessions, on all servers whose reports are current.
 pub(crate) fn all(view: &FarmView) -> impl Iterator<Item = (&NodeView, &FailedStart)> {
     let current = view
         .nodes()
         .filter(|server| server.reachability.is_streaming());
-    current.flat_map(|server| server.starts.failed.iter().map(|start| (&**server, start)))
+    let failed =
+        current.flat_map(|server| server.starts.failed.iter().map(|start| (&**server, start)));
+    failed.filter(|(_, start)| !start.is_resume)
 }
 
 /// What one round passes on to the next.
@@ -99,8 +101,9 @@ impl Comparison {
     }
 }
 
-/// Returns the sessions with the same user and profile that other servers have started since a start has failed.
-fn newer_sessions<'a>(
+/// Returns the sessions with the same user and profile that other servers have started since a start has failed, unless they
+/// still lack a picture.
+pub(super) fn newer_sessions<'a>(
     view: &'a FarmView,
     failed_on: &'a NodeId,
     start: &'a FailedStart,
@@ -113,6 +116,7 @@ fn newer_sessions<'a>(
     };
     view.servers_with(&start.user)
         .filter(move |(server, _)| server.node != *failed_on && server.reachability.is_streaming())
+        .filter(move |(server, _)| !server.starts.lacks_picture(&start.user))
         .flat_map(move |(server, here)| {
             here.sessions
                 .iter()

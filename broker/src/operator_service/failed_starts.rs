@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::{
-    Code, Elsewhere, FailedStart, NodeId, Problem, SessionProfileId, Step, StepResult, Username,
+    AttemptStage, Code, Elsewhere, FailedStart, NodeId, Problem, SessionProfileId, Step, StepResult,
 };
 
 use crate::farm::failed_starts;
 use crate::farm::names::first_names;
-use crate::farm::view::{FarmView, NodeView};
+use crate::farm::view::FarmView;
 
 /// How a client logs in to a server, which decides what may have stopped it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,25 +22,77 @@ pub(crate) enum ServerLogin {
     Browser,
 }
 
-impl ServerLogin {
-    /// Lists what no member can check.
-    pub(super) fn advice(self, server: &NodeId) -> String {
-        let credentials = match self {
-            Self::BrokerPassword => {
+/// How an attempt has fallen short of a desktop.
+#[derive(Debug)]
+pub(super) struct Shortfall {
+    pub(super) symptom: String,
+    pub(super) stage: AttemptStage,
+    /// What the attempts of this user and of others suggest; may be empty.
+    pub(super) hint: &'static str,
+}
+
+impl Shortfall {
+    pub(super) fn new(symptom: &str, stage: AttemptStage) -> Self {
+        Self {
+            symptom: format!("{symptom}{}", stage.remark()),
+            stage,
+            hint: "",
+        }
+    }
+
+    pub(super) fn of_failed_start(view: &FarmView, start: &FailedStart) -> Self {
+        let is_failing =
+            |profile: &&SessionProfileId| find_failing_profiles(view).contains_key(profile);
+        let (cause, hint) = match (start.profile.as_ref().filter(is_failing), start.elsewhere) {
+            _ if start.has_known_cause => (", while another check failed".to_owned(), ""),
+            (Some(profile), _) => (
+                format!(", like other users' sessions of {profile}"),
+                "check the command of that profile; ",
+            ),
+            (None, Elsewhere::Fails) => (
+                ", and other servers failed, too".to_owned(),
+                "suspect the user's own computer, account or startup files; ",
+            ),
+            (None, Elsewhere::Works | Elsewhere::Both) => {
+                (", but another server worked".to_owned(), "")
+            }
+            (None, Elsewhere::Unknown) => (String::new(), ""),
+        };
+        let symptom = format!(
+            "in the user's last attempt here, {}{cause}",
+            start.symptom()
+        );
+        Self {
+            hint,
+            ..Self::new(&symptom, start.stage)
+        }
+    }
+
+    /// Returns the result of [`Step::Start`]. Its remedy lists what lies before the next stage.
+    pub(super) fn into_step(self, server: &NodeId, login: ServerLogin) -> StepResult {
+        let is_before_login = self.stage < AttemptStage::LoggedIn;
+        let credentials = match login {
+            _ if !is_before_login => "",
+            ServerLogin::BrokerPassword => {
                 "the password there (usebrokerpass needs the broker's, with ASCII characters only), "
             }
-            Self::OwnPassword => "the password there (X2Go Client needs ASCII characters), ",
-            Self::Key | Self::Browser => "",
+            ServerLogin::OwnPassword => "the password there (X2Go Client needs ASCII characters), ",
+            ServerLogin::Key | ServerLogin::Browser => "",
         };
-        let source = if self == Self::Browser {
-            "broker"
-        } else {
-            "client"
+        let (innocent, log) = match self.stage {
+            AttemptStage::Connected => ("logged out", "the user's ~/.xsession-x2go-*-errors"),
+            _ => (
+                "cancelled",
+                "journalctl -t sshd -t sshd-session --since -1h",
+            ),
         };
-        format!(
-            "the user may have cancelled; not checked from here: {credentials}sshd's other settings, PAM's rules, \
-             login files, x2goserver's installation, and the network from the {source}; on {server}, see: journalctl -t sshd -t sshd-session --since -1h"
-        )
+        let (hint, suspects) = (self.hint, self.stage.suspects());
+        StepResult {
+            remedy: format!(
+                "{hint}the user may have {innocent}; otherwise look at {credentials}{suspects}; on {server}, see: {log}"
+            ),
+            ..Step::Start.warning(Code::StartFailed, self.symptom)
+        }
     }
 }
 
@@ -58,57 +110,6 @@ pub(super) fn of_profiles(view: &FarmView) -> Vec<Problem> {
         .into_iter()
         .map(problem)
         .collect()
-}
-
-/// Returns the result of [`Step::Start`] if the last start of a user on a server has failed.
-pub(crate) fn of_user(
-    view: &FarmView,
-    server: &NodeView,
-    user: &Username,
-    login: ServerLogin,
-) -> Option<StepResult> {
-    let start = server
-        .starts
-        .failed
-        .iter()
-        .find(|start| start.user == *user)?;
-    let what = match start.lasted {
-        None => "the user's last login here started no session".to_owned(),
-        Some(seconds) => format!("the user's last session here ended after {seconds} s"),
-    };
-    let is_failing =
-        |profile: &&SessionProfileId| find_failing_profiles(view).contains_key(profile);
-    let (cause, remedy) = match (start.profile.as_ref().filter(is_failing), start.elsewhere) {
-        _ if start.has_known_cause => (", while another check failed".to_owned(), ""),
-        (Some(profile), _) => (
-            format!(", like other users' sessions of {profile}"),
-            "check the command of that profile",
-        ),
-        (None, Elsewhere::Fails) => (
-            ", and other servers failed, too".to_owned(),
-            "check the user's startup files, such as ~/.bashrc and ~/.profile, and ~/.xsession-x2go-*-errors",
-        ),
-        (None, Elsewhere::Works | Elsewhere::Both) => {
-            (", but another server worked".to_owned(), "")
-        }
-        (None, Elsewhere::Unknown) => (String::new(), ""),
-    };
-    let advice = match start.lasted {
-        None => login.advice(&server.node),
-        Some(_) => format!(
-            "the user may have logged out; not checked from here: the program, login files, and x2goserver's installation; on {}, \
-             see the user's ~/.xsession-x2go-*-errors",
-            server.node
-        ),
-    };
-    Some(StepResult {
-        remedy: if remedy.is_empty() {
-            advice
-        } else {
-            format!("{remedy}; {advice}")
-        },
-        ..Step::Start.warning(Code::StartFailed, what + &cause)
-    })
 }
 
 /// Returns the profiles that fail for several users and on several servers, and have lately worked for nobody.
@@ -151,8 +152,8 @@ mod tests {
     use proto::{Elsewhere, FailedStart, SessionProfileId};
     use tokio::time::Instant;
 
-    use super::{ServerLogin, of_profiles, of_user};
-    use crate::farm::view::testing::{failed_start, node, server_with_starts, user, view_with};
+    use super::{Shortfall, of_profiles};
+    use crate::farm::view::testing::{failed_start, node, server_with_starts, view_with};
 
     #[test]
     fn profile_is_blamed_if_it_fails_for_several_users_and_works_for_none() {
@@ -183,16 +184,13 @@ mod tests {
                 "{users:?} {worked_at:?}"
             );
             let s1 = view.node(&node("s1")).unwrap();
-            let remedy = of_user(&view, s1, &user("alice"), ServerLogin::Key)
-                .unwrap()
-                .remedy;
+            let remedy = Shortfall::of_failed_start(&view, &s1.starts.failed[0]).hint;
             let expected = if is_of_profile {
                 "the command"
             } else {
                 "startup files"
             };
             assert!(remedy.contains(expected), "{remedy}");
-            assert_eq!(of_user(&view, s1, &user("carol"), ServerLogin::Key), None);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! What became of a user's last attempt. It outranks the checks, which can't see every fault.
 
 use proto::operator::{Event, EventKind};
-use proto::{Code, LoginClient, NodeId, SessionState, Step, StepResult, Username};
+use proto::{AttemptStage, Code, LoginClient, SessionState, Step, StepResult, Username};
 
-use super::failed_starts::{self, ServerLogin};
+use super::failed_starts::{ServerLogin, Shortfall};
 use crate::farm::view::{FarmView, NodeView};
 
 /// The outcome of the last attempt, according to the events of all brokers.
@@ -19,7 +19,7 @@ pub enum LastAttempt {
     /// The user was sent to this server to resume a session, at this time in seconds since 1970.
     Offered(String, u64),
     /// The user was sent to this server, and has got no desktop. With the event's text.
-    Failed(String, String),
+    Failed(String, String, AttemptStage),
 }
 
 impl LastAttempt {
@@ -44,16 +44,18 @@ impl LastAttempt {
             (Placement, _) => Self::Placed(node),
             // A missed start is noticed a minute late, when the user may have a desktop on another server.
             _ if self.server().is_some_and(|server| server != node) => self,
-            (Refusal | MissedStart, _) => Self::Failed(node, event.text.clone()),
+            (Refusal | MissedStart, _) => Self::Failed(node, event.text.clone(), event.stage()),
             // The session has started after all.
-            (_, Self::Failed(..)) => Self::Placed(node),
+            (EventKind::Local, Self::Failed(.., stage)) if *stage < AttemptStage::Connected => {
+                Self::Placed(node)
+            }
             _ => self,
         }
     }
 
     fn server(&self) -> Option<&str> {
         match self {
-            Self::Placed(server) | Self::Offered(server, _) | Self::Failed(server, _) => {
+            Self::Placed(server) | Self::Offered(server, _) | Self::Failed(server, ..) => {
                 Some(server)
             }
             Self::Unknown | Self::Refused(_) => None,
@@ -66,7 +68,7 @@ impl LastAttempt {
             return None;
         };
         Some(StepResult {
-            remedy: "not checked from here: the password, second factors and hook scripts; see: x2gobrokerctl explain USER".to_owned(),
+            remedy: "the password, second factors and hook scripts are not checked from here; if the cause is mended, let the user try again".to_owned(),
             ..Step::Start.warning(Code::StartFailed, format!("in the last attempt, the user {event}"))
         })
     }
@@ -79,36 +81,45 @@ impl LastAttempt {
         user: &Username,
         login: ServerLogin,
     ) -> Option<StepResult> {
-        let reported = failed_starts::of_user(view, server, user, login);
-        if self.server().is_none() {
-            return reported;
+        if let Some(shortfall) = self.shortfall(view, server, user) {
+            return Some(shortfall.into_step(&server.node, login));
         }
-        match (self.symptom(view, &server.node, user), reported) {
-            (Some(_), Some(reported)) if matches!(self, Self::Failed(..)) => Some(reported),
-            (Some(symptom), _) => Some(StepResult {
-                remedy: login.advice(&server.node),
-                ..Step::Start.warning(Code::StartFailed, symptom)
-            }),
-            (None, Some(earlier)) => Some(Step::Start.unknown(format!(
-                "{}; the user has made another attempt since",
-                earlier.text
-            ))),
-            (None, None) => None,
-        }
+        let earlier = server.starts.failure_of(user)?;
+        Some(Step::Start.unknown(format!(
+            "in an earlier attempt here, {}; the user has made another one since",
+            earlier.symptom()
+        )))
     }
 
     /// Returns None unless the attempt has led to this server, and has given no desktop so far.
-    fn symptom(&self, view: &FarmView, node: &NodeId, user: &Username) -> Option<String> {
-        self.server().filter(|server| *server == node.as_str())?;
-        let here = view.node(node)?.occupancy.get(user);
+    fn shortfall(&self, view: &FarmView, server: &NodeView, user: &Username) -> Option<Shortfall> {
+        let failed = server.starts.failure_of(user);
+        let reported = |start| Shortfall::of_failed_start(view, start);
+        let under_way = server.starts.under_way.get(user).copied();
+        let here = server.occupancy.get(user);
         match self {
-            Self::Failed(_, event) => {
-                Some(format!("the user's last attempt gave no desktop ({event})"))
+            Self::Unknown | Self::Refused(_) => failed.map(reported),
+            _ if self.server() != Some(server.node.as_str()) => None,
+            // The broker sees a browser's login even if that is too short for the agent.
+            Self::Failed(_, event, stage) => {
+                let further = failed.filter(|failed| failed.stage >= *stage);
+                Some(further.map(reported).unwrap_or_else(|| Shortfall {
+                    // The text of the event has the stage.
+                    symptom: format!("the user's last attempt gave no desktop ({event})"),
+                    stage: *stage,
+                    hint: "",
+                }))
             }
-            Self::Placed(_) if here.reservation.is_some() => Some(
-                "the user was sent here within the last minute, and has no session yet".to_owned(),
-            ),
-            Self::Offered(_, time) if !here.sessions.is_empty() => {
+            _ if under_way == Some(AttemptStage::Started) => Some(Shortfall::new(
+                "the user's session here has no picture yet",
+                AttemptStage::Started,
+            )),
+            Self::Placed(_) => here.reservation.is_some().then(|| {
+                let symptom =
+                    "the user was sent here within the last minute, and has no session yet";
+                Shortfall::new(symptom, under_way.unwrap_or_default())
+            }),
+            Self::Offered(_, time) => {
                 let mut sessions = view
                     .servers_with(user)
                     .flat_map(|(_, there)| there.sessions);
@@ -116,18 +127,18 @@ impl LastAttempt {
                 let has_waited = sessions.all(|session| {
                     session.state == SessionState::Suspended && session.last_used <= time + 1
                 });
-                has_waited.then(|| {
-                    "the user was offered a session here, and has not resumed it".to_owned()
+                (has_waited && !here.sessions.is_empty()).then(|| {
+                    let symptom = "the user was offered a session here, and has not resumed it";
+                    Shortfall::new(symptom, under_way.unwrap_or_default())
                 })
             }
-            _ => None,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Event, LastAttempt};
+    use super::{AttemptStage, Event, LastAttempt};
     use crate::previous_release::with_kind;
 
     /// Each word is a kind of event, followed by its server or its kind of client.
@@ -154,7 +165,9 @@ mod tests {
     fn last_attempt_counts_until_a_later_one_has_worked() {
         let refused = || LastAttempt::Refused(String::new());
         let placed = |server: &str| LastAttempt::Placed(server.to_owned());
-        let failed = |server: &str| LastAttempt::Failed(server.to_owned(), String::new());
+        let failed = |server: &str| {
+            LastAttempt::Failed(server.to_owned(), String::new(), AttemptStage::Unspecified)
+        };
         for (words, expected) in [
             ("", LastAttempt::Unknown),
             ("nologin:x2goclient", refused()),

@@ -259,7 +259,7 @@ fn report_no_server(
     let why = &none.why;
     if let Some(user) = user {
         let history = services.feed.history();
-        history.refused(user, "", format!("got no server: {why}"));
+        history.refused(user, format!("got no server: {why}"));
     }
     let user = user.map(tracing::field::display);
     if none.cause.is_limit() {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use proto::notice::{Kind, Notice};
 use proto::operator::{Event, EventKind, EventsRequest};
-use proto::{NodeId, Username};
+use proto::{AttemptStage, FailedStart, NodeId, Username};
 use runtime::{Clock, UnixTime, locked, rfc3339};
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +56,8 @@ struct Happening {
     /// Of a notice, which an agent reports again to a broker that has just started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     id: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stage: Option<AttemptStage>,
 }
 
 impl Item for Happening {
@@ -136,33 +138,69 @@ impl History {
         self.add(user.as_str(), server, why, EventKind::Resume);
     }
 
-    /// Adds why a user got no desktop. `server` is empty if the user got no server.
-    pub(crate) fn refused(&self, user: &Username, server: &str, why: String) {
-        self.add(user.as_str(), server, why, EventKind::Refusal);
+    /// Adds why a user got no server.
+    pub(crate) fn refused(&self, user: &Username, why: String) {
+        self.add(user.as_str(), "", why, EventKind::Refusal);
     }
 
-    /// Adds that a user who was sent to a server has started no session there.
-    pub(crate) fn start_missed(&self, user: &Username, node: &NodeId) {
-        let text = format!("on {node}: no session was started");
-        self.add(user.as_str(), node.as_str(), text, EventKind::MissedStart);
+    /// Adds why a browser got no desktop on a server.
+    pub(crate) fn browser_failed(
+        &self,
+        user: &Username,
+        node: &NodeId,
+        stage: AttemptStage,
+        why: &str,
+    ) {
+        let text = format!(
+            "got no desktop in a browser on {node}: {why}{}",
+            stage.remark()
+        );
+        self.push(Happening {
+            stage: Some(stage),
+            ..Happening::new(user.as_str(), node.as_str(), text, EventKind::Refusal)
+        });
     }
 
-    /// Corrects [`Self::start_missed`], if that is the last event of the user on this server.
-    pub(crate) fn started_late(&self, user: &Username, node: &NodeId) {
-        let is_here = |entry: &&Entry<Happening>| {
-            entry.item.user == user.as_str() && entry.item.node == node.as_str()
+    /// Adds what an agent reports of a user who was sent to its server.
+    pub(crate) fn start_failed(&self, node: &NodeId, start: &FailedStart) {
+        let FailedStart { user, stage, .. } = start;
+        let mut text = format!("on {node}: {}{}", start.symptom(), stage.remark());
+        if *stage != AttemptStage::Unspecified {
+            text += &format!("; look at {}", stage.suspects());
+        }
+        let kind = match start.lasted {
+            Some(_) => EventKind::Refusal,
+            None => EventKind::MissedStart,
         };
-        let lists = locked(&self.lists);
-        let last = lists
-            .events
-            .iter()
-            .rfind(is_here)
-            .map(|entry| entry.item.kind);
-        drop(lists);
-        if last == Some(EventKind::MissedStart) {
+        self.push(Happening {
+            stage: Some(*stage),
+            ..Happening::new(user.as_str(), node.as_str(), text, kind)
+        });
+    }
+
+    /// Corrects [`Self::start_failed`], if that is the last event of the user on this server.
+    pub(crate) fn started_late(&self, user: &Username, node: &NodeId) {
+        if self.last_kind(user, node, Duration::MAX) == Some(EventKind::MissedStart) {
             let text = format!("on {node}: the session has started after all");
             self.login(user, node.as_str(), text);
         }
+    }
+
+    /// Returns whether the user's last event on this server is the offer of a session, within this time.
+    pub(crate) fn was_offered(&self, user: &Username, node: &NodeId, within: Duration) -> bool {
+        self.last_kind(user, node, within) == Some(EventKind::Resume)
+    }
+
+    fn last_kind(&self, user: &Username, node: &NodeId, within: Duration) -> Option<EventKind> {
+        let earliest = runtime::milliseconds(self.now().saturating_sub(within));
+        let lists = locked(&self.lists);
+        let recent = lists.events.iter().rev();
+        let mut recent = recent.take_while(|entry| entry.time >= earliest);
+        // A takeover reports its suspension at about the time of the offer.
+        let last = recent.find(|Entry { item, .. }| {
+            item.user == user.as_str() && item.node == node.as_str() && item.id.is_none()
+        });
+        last.map(|entry| entry.item.kind)
     }
 
     /// Like [`Self::login`], for a user who gets a server to view a desktop.
@@ -272,6 +310,7 @@ impl Happening {
             text,
             kind,
             id: None,
+            stage: None,
         }
     }
 
@@ -280,6 +319,7 @@ impl Happening {
             user: self.user.clone(),
             node: self.node.clone(),
             text: self.text.clone(),
+            stage: self.stage.unwrap_or_default().into(),
             ..event_of(self.kind, time)
         }
     }
@@ -369,7 +409,12 @@ mod tests {
             "s1",
             "on s1: no session was started".to_owned(),
         );
-        history.start_missed(&user("alice"), &node("s1"));
+        let missed = proto::FailedStart {
+            lasted: None,
+            stage: proto::AttemptStage::Unspecified,
+            ..crate::farm::view::testing::failed_start("alice", "farm")
+        };
+        history.start_failed(&node("s1"), &missed);
         for (name, server, n_events) in [
             ("bob", "s1", 2),
             ("alice", "s2", 2),

@@ -15,8 +15,8 @@ mod tests;
 use std::future::pending;
 use std::time::Duration;
 
-use proto::NodeId;
 use proto::v1::LoginTarget;
+use proto::{AttemptStage, NodeId};
 use runtime::LogLimit;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
@@ -76,7 +76,7 @@ impl<G: DesktopGate> DesktopServices<G> {
         });
         // Boxed, so that an open desktop does not keep the memory of its start.
         let opened = alongside(&mut watching, Box::pin(opening.open(selected, &logout))).await;
-        let choice = opening.choice;
+        let Opening { choice, stage, .. } = opening;
         let desktop = &choice.desktop;
         let mut end = match opened {
             Ok(shown) => {
@@ -101,7 +101,7 @@ impl<G: DesktopGate> DesktopServices<G> {
                 None => Box::pin(self.find_cause(failure, desktop)).await,
             }
         }
-        self.report_end(desktop, client, &end);
+        self.report_end(desktop, client, stage, &end);
         Err(end)
     }
 
@@ -151,7 +151,13 @@ impl<G: DesktopGate> DesktopServices<G> {
         failure.explain(check.await.unwrap_or_default());
     }
 
-    fn report_end(&self, desktop: &Desktop, client: ClientAddress, end: &EndReason) {
+    fn report_end(
+        &self,
+        desktop: &Desktop,
+        client: ClientAddress,
+        stage: AttemptStage,
+        end: &EndReason,
+    ) {
         static FAILURES: LogLimit<NodeId> = LogLimit::new(Duration::from_secs(10));
         let Desktop {
             account: user,
@@ -162,8 +168,9 @@ impl<G: DesktopGate> DesktopServices<G> {
             return info!(%user, %client, %node, why = %end, "a browser no longer shows a desktop");
         };
         let error = failure.details();
-        let event = format!("got no desktop in a browser on {node}: {error}");
-        self.feed.history().refused(user, node.as_str(), event);
+        self.feed
+            .history()
+            .browser_failed(user, node, stage, &error);
         if FAILURES.record(node.clone()).is_some() {
             warn!(%user, %client, %node, error, "a browser got no desktop");
         }

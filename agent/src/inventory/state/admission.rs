@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 
 use proto::v1::AdmitRequest;
 pub use proto::v1::refused::Reason as Refusal;
-use proto::{RESERVATION_LIFE, Readiness, SessionProfileId, SessionRecord, Username};
+use proto::{
+    AttemptStage, RESERVATION_LIFE, Readiness, SessionProfileId, SessionRecord, SessionState,
+    Username,
+};
 
 use super::blame::{Blame, Sign};
 use super::{Now, Reservation, State};
@@ -125,6 +128,7 @@ impl State {
                 let new = Reservation {
                     until: now.instant + RESERVATION_LIFE,
                     awaited_since: None,
+                    stage: self.first_stage(),
                     profile: None,
                     starting: None,
                     saved_until: None,
@@ -136,10 +140,14 @@ impl State {
                     reservation.awaited_since = Some(now.instant);
                 }
             }
-            Verdict::Resume(_) => {
+            Verdict::Resume(records) => {
+                // A running session can change its client without a change in the database.
+                let is_suspended = |record: &SessionRecord| record.state == SessionState::Suspended;
+                let is_awaited = self.starts.is_observed && records.iter().any(is_suspended);
                 let new = Reservation {
                     until: now.instant + CHOICE_LIFE,
-                    awaited_since: None,
+                    awaited_since: is_awaited.then_some(now.instant),
+                    stage: self.first_stage(),
                     profile: request.profile.clone(),
                     starting: None,
                     saved_until: None,
@@ -203,6 +211,10 @@ impl State {
         stage: LoginStage,
         now: Instant,
     ) {
+        // Only the broker knows which session a browser wants, and it sees the outcome itself.
+        if let Some(offered) = self.offered.get_mut(user) {
+            offered.awaited_since = None;
+        }
         let Some(reservation) = self.reservations.get_mut(user) else {
             return;
         };
@@ -248,6 +260,7 @@ impl State {
         let lasting = |time| Reservation {
             until: now.instant + time,
             awaited_since: None,
+            stage: AttemptStage::Unspecified,
             profile: Some(profile.clone()),
             starting: None,
             saved_until: Some(until),
@@ -267,7 +280,7 @@ impl State {
             && let Some(since) = reservation.awaited_since
             && now.instant.saturating_duration_since(since) >= REPEATED_WITHIN
         {
-            let start = now.start(user.clone(), reservation.profile.clone(), since);
+            let start = reservation.attempt(user, since, now);
             self.reservations.remove(user);
             self.calls.settle(user);
             self.starts.miss(start, Sign::AskedAgain);

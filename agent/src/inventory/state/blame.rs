@@ -37,6 +37,8 @@ pub(super) enum Sign {
     NeverCame,
     /// The user still wanted a session while the reservation lasted.
     AskedAgain,
+    /// No client has connected to the session.
+    NoPicture,
     /// The session has ended within seconds.
     Ended,
 }
@@ -121,7 +123,9 @@ fn weigh(failures: &[&Failure], is_selected: impl Fn(&Failure) -> bool) -> u32 {
     let weights = selected.map(|failure| match failure.sign {
         Sign::NeverCame => PROOF / 12,
         Sign::AskedAgain => PROOF / 3,
-        Sign::Ended => PROOF / 2,
+        // Unless it works with another server, the user's computer is the likely cause. A class may have many alike.
+        Sign::NoPicture if failure.start.elsewhere != Elsewhere::Works => 0,
+        Sign::NoPicture | Sign::Ended => PROOF / 2,
     });
     weights.sum()
 }
@@ -135,14 +139,15 @@ const EXPLAINED_WITHIN: Duration = Duration::from_secs(30);
 mod tests {
     use std::time::Duration;
 
-    use proto::{Elsewhere, FailedStart, SessionProfileId, Username};
+    use proto::{AttemptStage, Elsewhere, FailedStart, SessionProfileId, Username};
 
     use super::{Blame, Culprit, Failure, Sign};
 
     #[test]
     fn server_is_at_fault_only_if_users_and_profiles_explain_nothing() {
         let now = tokio::time::Instant::now().into_std() + Duration::from_secs(30);
-        // Each word is a user. The start ended after seconds (`e`), with another request (`a`), or was cancelled (`c`).
+        // Each word is a user. The start ended after seconds (`e`), with another request (`a`), had no picture (`p`),
+        // or was cancelled (`c`).
         // Elsewhere, the user fails (`F`), works (`W`) or both (`B`). `K`: a known cause; `o`: 30 s old; `n`: with a
         // profile that has never worked here; `2`: with a second one that has.
         let failure = |word: &str| {
@@ -169,11 +174,14 @@ mod tests {
                     lasted: None,
                     elsewhere: finding.map_or(Elsewhere::Unknown, |(_, finding)| finding),
                     has_known_cause: word.contains('K'),
+                    stage: AttemptStage::Unspecified,
+                    is_resume: false,
                 },
                 begun: now - Duration::from_secs(if word.contains('o') { 30 } else { 29 }),
                 sign: match &word[..1] {
                     "c" => Sign::NeverCame,
                     "a" => Sign::AskedAgain,
+                    "p" => Sign::NoPicture,
                     _ => Sign::Ended,
                 },
             }
@@ -184,6 +192,8 @@ mod tests {
             ("a a a", "unknown"),
             ("c c c c c c c c c c c", "nobody"),
             ("c c c c c c c c c c c c", "unknown"),
+            ("po po po po po po po po pF pF pF pB", "nobody"),
+            ("pW pW", "server"),
             ("eW", "nobody"),
             ("e a", "nobody"),
             ("e e", "unknown"),

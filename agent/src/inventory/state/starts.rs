@@ -1,12 +1,11 @@
-//! What became of the users whom this server admitted: whether they got a session, and whether it lasted.
+//! What became of the users whom this server admitted: whether they got a session with a picture, and whether it lasted.
 
 use std::collections::BTreeMap;
-use std::mem;
 use std::time::{Duration, Instant};
 
 use proto::{
-    Code, Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED,
-    SessionId, SessionKind, SessionProfileId, StartReport, Username,
+    AttemptStage, Code, Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES,
+    START_SETTLED, SessionId, SessionKind, SessionProfileId, StartReport, Username,
 };
 use runtime::milliseconds;
 
@@ -15,8 +14,10 @@ use super::blame::{Blame, Failure, Sign};
 /// The latest starts of sessions.
 #[derive(Debug, Default)]
 pub(in crate::inventory) struct Starts {
-    /// Sessions that have not lasted for [`START_SETTLED`] yet.
-    young: BTreeMap<SessionId, Start>,
+    /// Whether the kernel tells how far attempts get. Otherwise, each session is assumed to have a picture.
+    pub(super) is_observed: bool,
+    /// Sessions that wait for a picture, and new ones that have not had it for [`START_SETTLED`] yet.
+    young: BTreeMap<SessionId, (Start, Picture)>,
     /// The last failed start of each user, the latest one last.
     failed: Vec<Failure>,
     /// When the latest session began that has lasted.
@@ -33,7 +34,7 @@ pub(in crate::inventory) struct Starts {
     repaired: Option<Instant>,
 }
 
-/// An attempt to start a session.
+/// An attempt to start or resume a session.
 #[derive(Debug)]
 pub(super) struct Start {
     pub(super) user: Username,
@@ -42,27 +43,83 @@ pub(super) struct Start {
     pub(super) begun: Instant,
     /// The same in milliseconds since 1970.
     pub(super) time: u64,
+    pub(super) stage: AttemptStage,
+    pub(super) is_resume: bool,
+}
+
+/// What is known of the connection between x2goagent and its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Picture {
+    Awaited,
+    /// It was there at the last look. A client that fails its handshake is gone at the next one.
+    Glimpsed,
+    ConnectedAt(Instant),
 }
 
 impl Starts {
-    /// Adds a new session. If its user seemed to get none, the start was only slow.
-    pub(super) fn begin(&mut self, id: SessionId, start: Start) {
+    /// Adds a session that is new or resumed. If its user seemed to get none, the attempt was only slow.
+    pub(super) fn begin(&mut self, id: SessionId, mut start: Start) {
         self.failed
             .retain(|failure| failure.start.user != start.user || failure.sign == Sign::Ended);
-        self.young.insert(id, start);
+        let picture = if self.is_observed {
+            start.stage = AttemptStage::Started;
+            Picture::Awaited
+        } else {
+            Picture::ConnectedAt(start.begun)
+        };
+        self.young.insert(id, (start, picture));
+    }
+
+    /// Notes which sessions have a connection now.
+    pub(super) fn see_pictures(&mut self, has_client: impl Fn(&SessionId) -> bool, now: Instant) {
+        for (id, (start, picture)) in &mut self.young {
+            *picture = match *picture {
+                connected @ Picture::ConnectedAt(_) => connected,
+                _ if !has_client(id) => Picture::Awaited,
+                Picture::Awaited => Picture::Glimpsed,
+                Picture::Glimpsed => {
+                    start.stage = AttemptStage::Connected;
+                    Picture::ConnectedAt(now)
+                }
+            };
+        }
+        self.young
+            .retain(|_, (start, _)| !start.is_resume || start.stage != AttemptStage::Connected);
+    }
+
+    /// Notes that a session was suspended. x2goagent does that when it stops waiting for a client.
+    pub(super) fn suspend(&mut self, id: &SessionId) {
+        match self.young.remove(id) {
+            Some((start, Picture::Awaited)) => self.fail(start, Sign::NoPicture, None),
+            Some(connected @ (_, Picture::ConnectedAt(_))) => {
+                self.young.insert(id.clone(), connected);
+            }
+            Some((_, Picture::Glimpsed)) | None => {}
+        }
     }
 
     /// Notes the end of a session. `is_forced` is whether an operator may have ended it.
     pub(super) fn end(&mut self, id: &SessionId, is_forced: bool, now: Instant) {
-        if let Some(start) = self.young.remove(id)
-            && !is_forced
-        {
-            let lasted = now.saturating_duration_since(start.begun);
-            let is_application = id.kind(&start.user).is_some_and(SessionKind::is_rootless);
-            if !is_application || lasted < SHORTEST_USE {
-                self.fail(start, Sign::Ended, lasted.as_secs().try_into().ok());
+        let Some((start, picture)) = self.young.remove(id).filter(|_| !is_forced) else {
+            return;
+        };
+        let lasted = now.saturating_duration_since(start.begun);
+        let is_application = id.kind(&start.user).is_some_and(SessionKind::is_rootless);
+        match picture {
+            Picture::ConnectedAt(at) if is_application && now >= at + SHORTEST_USE => {}
+            Picture::Awaited | Picture::Glimpsed if start.is_resume || lasted >= START_SETTLED => {
+                self.fail(start, Sign::NoPicture, None);
             }
+            _ => self.fail(start, Sign::Ended, lasted.as_secs().try_into().ok()),
         }
+    }
+
+    /// Returns the users whose sessions wait for a picture.
+    pub(super) fn without_picture(&self) -> impl Iterator<Item = (&Username, AttemptStage)> {
+        let starts = self.young.values().map(|(start, _)| start);
+        starts
+            .filter(|start| start.stage == AttemptStage::Started)
+            .map(|start| (&start.user, start.stage))
     }
 
     /// Notes that a user got no session since this server admitted them.
@@ -105,6 +162,8 @@ impl Starts {
                 profile: start.profile,
                 time: start.time,
                 lasted,
+                stage: start.stage,
+                is_resume: start.is_resume,
             },
             begun: start.begun,
             sign,
@@ -139,10 +198,15 @@ impl Starts {
         self.failed
             .retain(|failure| age(failure.begun) < life(failure.sign));
         self.stopped.retain(|_, at| age(*at) < EXCUSED);
-        let all = mem::take(&mut self.young).into_iter();
-        let (young, lasted) = all.partition(|(_, start)| age(start.begun) < START_SETTLED);
-        self.young = young;
-        for (_, start) in lasted {
+        let is_due = |_: &SessionId, (start, picture): &mut (Start, Picture)| match *picture {
+            Picture::ConnectedAt(at) => age(at) >= START_SETTLED,
+            Picture::Awaited | Picture::Glimpsed => age(start.begun) >= PICTURE_TIMEOUT,
+        };
+        for (_, (start, picture)) in Vec::from_iter(self.young.extract_if(.., is_due)) {
+            if !matches!(picture, Picture::ConnectedAt(_)) {
+                self.fail(start, Sign::NoPicture, None);
+                continue;
+            }
             self.failed
                 .retain(|failure| failure.start.user != start.user);
             self.worked = self.worked.max(Some(start.begun));
@@ -176,8 +240,9 @@ impl Starts {
         self.failed.clear();
     }
 
-    pub(super) fn report(&self) -> StartReport {
+    pub(super) fn report(&self, under_way: BTreeMap<Username, AttemptStage>) -> StartReport {
         StartReport {
+            under_way,
             failed: self
                 .failed
                 .iter()
@@ -191,8 +256,8 @@ impl Starts {
     /// Returns whether the last start of this user failed a short time ago, so that another server may be
     /// better for them.
     pub(super) fn has_failed(&self, user: &Username, now: Instant) -> bool {
-        let mut failed = self.failed.iter();
-        failed.any(|failure| failure.start.user == *user && self.is_fresh(failure.begun, now))
+        self.of_new_sessions()
+            .any(|failure| failure.start.user == *user && self.is_fresh(failure.begun, now))
     }
 
     /// Returns the cause of the starts that have failed since the last one that worked. None if they prove nothing.
@@ -203,21 +268,29 @@ impl Starts {
 
     /// Returns whether a user may find out if sessions start again. Nobody else must be about to start one.
     pub(super) fn needs_trial(&self, now: Instant) -> bool {
-        let last = self.failed.iter().map(|failure| failure.begun).max();
-        self.young.is_empty() && last.is_none_or(|last| !self.is_fresh(last, now))
+        let last = self.of_new_sessions().map(|failure| failure.begun).max();
+        self.young.values().all(|(start, _)| start.is_resume)
+            && last.is_none_or(|last| !self.is_fresh(last, now))
     }
 
     /// Returns how many users have lately got no session, since the last one that has lasted.
     pub(super) fn n_unused(&self, now: Instant) -> u32 {
         let is_recent = |failure: &&Failure| {
-            now.saturating_duration_since(failure.begun) < life(Sign::NeverCame)
+            failure.sign != Sign::NoPicture
+                && now.saturating_duration_since(failure.begun) < life(Sign::NeverCame)
         };
         u32::try_from(self.in_a_row().filter(is_recent).count()).unwrap_or(u32::MAX)
     }
 
     fn in_a_row(&self) -> impl Iterator<Item = &Failure> {
-        let failed = self.failed.iter();
+        let failed = self.of_new_sessions();
         failed.filter(|failure| self.worked.is_none_or(|worked| failure.begun > worked))
+    }
+
+    fn of_new_sessions(&self) -> impl Iterator<Item = &Failure> {
+        self.failed
+            .iter()
+            .filter(|failure| !failure.start.is_resume)
     }
 
     /// Returns whether a start that failed then would probably fail again.
@@ -231,7 +304,7 @@ impl Starts {
 fn life(sign: Sign) -> Duration {
     match sign {
         Sign::NeverCame => AVOIDED / 2,
-        Sign::AskedAgain | Sign::Ended => AVOIDED * 3,
+        Sign::AskedAgain | Sign::NoPicture | Sign::Ended => AVOIDED * 3,
     }
 }
 
@@ -248,3 +321,5 @@ const MAX_STOPPED: usize = 1000;
 const WORKING_PRECISION: Duration = Duration::from_secs(60);
 /// The session of an application ends with its last window. After this time, its user has probably closed that.
 const SHORTEST_USE: Duration = Duration::from_secs(5);
+/// Longer than the minute for which x2goagent waits for its client.
+const PICTURE_TIMEOUT: Duration = Duration::from_secs(90);

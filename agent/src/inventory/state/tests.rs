@@ -1,4 +1,5 @@
 mod admission;
+mod attempts;
 mod history;
 mod starts;
 

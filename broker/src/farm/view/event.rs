@@ -149,9 +149,7 @@ pub(crate) struct NoticeChanges {
 /// A user whom a server admitted, but who got no session that lasted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FailedStart {
-    pub(crate) user: Username,
-    /// How many seconds the session lasted. None if there was none.
-    pub(crate) lasted: Option<u32>,
+    pub(crate) start: proto::FailedStart,
     /// Whether the session has started after all.
     pub(crate) is_revoked: bool,
 }

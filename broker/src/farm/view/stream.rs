@@ -157,9 +157,9 @@ pub(in crate::farm) fn read_event(
     let failed_starts = read_all(
         event.failed_starts,
         |failed| {
-            Username::parse(&failed.user).map(|user| FailedStart {
-                user,
-                lasted: failed.lasted_seconds,
+            let start = proto::FailedStart::from_wire(&failed).ok_or(());
+            start.map(|start| FailedStart {
+                start,
                 is_revoked: failed.is_revoked,
             })
         },

@@ -155,6 +155,8 @@ pub(crate) fn failed_start(user_name: &str, profile: &str) -> FailedStart {
         profile: SessionProfileId::parse(profile).ok(),
         time: 1_000_000,
         lasted: Some(2),
+        stage: proto::AttemptStage::Connected,
+        is_resume: false,
         elsewhere: Elsewhere::Unknown,
         has_known_cause: false,
     }

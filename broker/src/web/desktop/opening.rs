@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use proto::notice::Cause;
 use proto::screen::{GO_ON, Report, ScreenRequest, ScreenSession};
-use proto::{PublicKey, SessionId, Text, text};
+use proto::{AttemptStage, PublicKey, SessionId, Text, text};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -33,6 +33,8 @@ pub(super) struct Opening<'a, G, S> {
     request: &'a DesktopRequest,
     /// The latest selection.
     pub(super) choice: Arc<Choice>,
+    /// How far the attempt with that selection has got.
+    pub(super) stage: AttemptStage,
     /// The sessions that screens have reported. Processes that only look like sessions would be found each time.
     found: Vec<SessionId>,
 }
@@ -90,6 +92,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
                 browser,
                 request,
                 choice,
+                stage: AttemptStage::Sent,
                 found,
             },
             selected,
@@ -136,12 +139,14 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             return Err(NoDesktop::LoggedOut.into());
         };
         let session = shown?;
+        self.stage = AttemptStage::Connected;
         Ok(Shown { screen, session })
     }
 
     async fn reselect(&mut self) -> Result<Selected, EndReason> {
         let (choice, selected) = select(self.services, self.browser, self.request).await?;
         self.choice = choice;
+        self.stage = AttemptStage::Sent;
         Ok(selected)
     }
 
@@ -241,6 +246,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             }
         };
         turn.note_login();
+        self.stage = AttemptStage::LoggedIn;
         let mut turn = self.confirm(turn)?;
         if self.choice.has_prompts() {
             drop(turn);

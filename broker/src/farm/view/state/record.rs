@@ -111,9 +111,8 @@ const ENDED_BURST: u32 = 1000;
 /// How long this broker counts the users whom it sent to a server.
 pub(super) const PLACED_FOR: Duration = Duration::from_secs(60);
 
-/// How long it remembers whom it sent there: until the agent has reported that no session was started, which takes a
-/// minute.
-const REMEMBERED_FOR: Duration = Duration::from_secs(120);
+/// How long it remembers whom it sent there. The agent waits up to a minute for a session, and 90 s for its picture.
+pub(super) const REMEMBERED_FOR: Duration = Duration::from_secs(180);
 
 /// Limit of the users that are counted for one server. No broker sends so many there in a minute.
 const MAX_PLACED: usize = 10_000;

@@ -6,8 +6,9 @@ use proto::{Generation, Load, NodeId, NodeState, Readiness, Revision};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::record::Arrival;
+use super::record::{Arrival, REMEMBERED_FOR};
 use super::{FarmState, NodeView};
+use crate::farm::failed_starts::newer_sessions;
 use crate::farm::view::event::{
     Admitted, Changes, FailedStart, PeerReport, UpdateKind, WatchUpdate,
 };
@@ -214,18 +215,19 @@ impl FarmState {
     /// Adds to the history what became of a login, if this broker sent the user there. The history of the
     /// others does not have the login.
     fn add_failed_start(&mut self, node: &NodeId, failed: &FailedStart, now: Instant) {
-        if failed.is_revoked {
-            return self.history.started_late(&failed.user, node);
+        let FailedStart { start, is_revoked } = failed;
+        let user = &start.user;
+        if *is_revoked {
+            return self.history.started_late(user, node);
         }
-        if !self.record(node).forget_placed(&failed.user, now) {
+        // X2Go Client lets its user start a session instead of the offered one.
+        if start.is_resume && newer_sessions(&self.view, node, start).next().is_some() {
             return;
         }
-        match failed.lasted {
-            None => self.history.start_missed(&failed.user, node),
-            Some(seconds) => {
-                let text = format!("on {node}: the session ended after {seconds} s");
-                self.history.refused(&failed.user, node.as_str(), text);
-            }
+        if self.record(node).forget_placed(user, now)
+            || self.history.was_offered(user, node, REMEMBERED_FOR)
+        {
+            self.history.start_failed(node, start);
         }
     }
 
