@@ -4,7 +4,7 @@
 //!
 //! - continuously, without a user ([`watch`]): if one fails, replicas avoid this server;
 //! - at each admission, as far as they take no time: if one fails, the user gets another server if there is one;
-//! - for `x2gobrokerctl check-login`, all of them.
+//! - for `x2gobrokerctl check-login`, all of them; [`Step::Login`] only after an attempt that gave no session.
 //!
 //! No step connects to sshd, which would count that against the address of this host.
 
@@ -13,6 +13,7 @@ mod cleaner;
 mod folders;
 mod homes;
 mod limit;
+mod login;
 mod needs;
 mod process_limit;
 mod ssh_methods;
@@ -232,6 +233,31 @@ impl Steps {
         self.unless_skipped(results)
     }
 
+    /// Runs the user's login files, unless the other `results` show that sshd would not.
+    pub(crate) async fn run_login(&self, user: &Username, results: &mut Vec<StepResult>) {
+        let has_passed = |step| {
+            let mut own = results.iter().filter(|result| result.is_of(step));
+            own.clone().any(StepResult::has_passed) && !own.any(StepResult::has_failed)
+        };
+        // A home that was not looked at may be one that only a real login can mount.
+        let result = match [Step::Account, Step::Sshd, Step::Home]
+            .into_iter()
+            .find(|step| !has_passed(*step))
+        {
+            _ if self.0.skipped.contains(&Step::Login) => Step::Login.unknown(SKIPPED),
+            Some(step) => Step::Login.unknown(format!(
+                "not run, since the step {} has not passed",
+                step.name()
+            )),
+            None => match self.0.shim.run_login(user).await {
+                Ok(findings) => login::judge(&findings),
+                Err(error) => Step::Login.unknown(runtime::chain_text(&error)),
+            },
+        };
+        let after_home = results.iter().rposition(|result| result.is_of(Step::Home));
+        results.insert(after_home.map_or(results.len(), |idx| idx + 1), result);
+    }
+
     /// Corrects the results of [`Step::Sshd`] and [`Step::Keys`] for a client with these methods.
     async fn apply_methods(
         &self,
@@ -415,7 +441,7 @@ impl Steps {
     fn unless_skipped(&self, results: impl IntoIterator<Item = StepResult>) -> Vec<StepResult> {
         let skipped = &self.0.skipped;
         let replace = |result: StepResult| match skipped.iter().find(|step| result.is_of(**step)) {
-            Some(step) => step.unknown("skip_steps names this step"),
+            Some(step) => step.unknown(SKIPPED),
             None => result,
         };
         results.into_iter().map(replace).collect()
@@ -438,6 +464,7 @@ const ON_SERVER: [Step; 9] = [
     Step::Cleaner,
     Step::Desktop,
 ];
+const SKIPPED: &str = "skip_steps names this step";
 /// sshd tells its settings within milliseconds.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Brokers wait 250 ms for the answer.

@@ -78,7 +78,7 @@ codes! {
         Always("extend the accounts with chage --expiredate, or let other users only see these profiles");
     /// A user has no account or no usable shell on a server.
     AccountMissing = "account-missing", Warning, stops_logins: false,
-        Always("create the accounts, or let other users only see these profiles");
+        Always("create the accounts with a shell that is installed, or let only other users see these profiles");
     /// PAM's account step on a broker refuses users.
     AccountStepRefuses = "account-step-refuses", Error, stops_logins: false,
         Always("if sshd admits such users, allow the PAM service x2gobroker, too; with SSSD and Active Directory, \
@@ -274,6 +274,9 @@ codes! {
     /// A broker cannot reach a server that other brokers can reach.
     LinkBroken = "link-broken", Error, stops_logins: false,
         General("check the routes and firewalls between the two hosts");
+    /// A login file keeps X2Go Client's commands from running, or disturbs them. Only in `check-login`.
+    LoginFileWrong = "login-file-wrong", Warning, stops_logins: false,
+        Always("correct the login file, or let only interactive shells run that line");
     /// The login rules give the user no account. Only in `check-login`.
     LoginRefused = "login-refused", Error, stops_logins: false,
         General("check the user name and the login rules in x2gobroker.conf");
@@ -470,9 +473,9 @@ codes! {
     /// A copy in `/etc/systemd/system` overrides a packaged unit.
     UnitHidden = "unit-hidden", Warning, stops_logins: false,
         General("move your changes into a drop-in (systemctl edit), and remove the copy");
-    /// A file that a user's login needs has another owner, or a login file ends the shell.
+    /// A file that a user's login needs has another owner.
     UserFileWrong = "user-file-wrong", Warning, stops_logins: false,
-        Always("give the file to the user, or let only interactive shells run that command");
+        Always("give the file to the user");
     /// An agent's login rules name an account that does not exist on its server.
     UserMissing = "user-missing", Warning, stops_logins: false,
         Always("check the spelling, and write commas between names");

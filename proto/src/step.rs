@@ -43,6 +43,8 @@ pub enum Step {
     Keys,
     /// The home answers, and has room.
     Home,
+    /// After an attempt that gave no session: the user's login files let X2Go Client's commands run.
+    Login,
     /// The session database and `/tmp` have room.
     Room,
     /// x2gocleansessions runs.
@@ -84,7 +86,7 @@ pub enum Outcome {
 }
 
 impl Step {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::User,
         Self::Password,
         Self::Pam,
@@ -97,6 +99,7 @@ impl Step {
         Self::Sshd,
         Self::Keys,
         Self::Home,
+        Self::Login,
         Self::Room,
         Self::Cleaner,
         Self::Desktop,
@@ -117,6 +120,7 @@ impl Step {
             Self::Sshd => "sshd",
             Self::Keys => "keys",
             Self::Home => "home",
+            Self::Login => "login",
             Self::Room => "room",
             Self::Cleaner => "cleaner",
             Self::Desktop => "desktop",

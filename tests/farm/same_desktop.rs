@@ -120,5 +120,4 @@ fn causes_are_named_where_there_is_no_desktop() {
     host.add_user("zoe", &[]);
     host.shell("echo 'exec fish' >~zoe/.bash_profile; echo LANG=xx_XX.UTF-8 >/etc/default/locale");
     host.open("zoe", "").wait_for("picture");
-    host.wait_for("x2gobrokerctl check-login zoe", "~/.bash_profile runs exec");
 }

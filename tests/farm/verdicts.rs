@@ -2,6 +2,7 @@
 
 mod choice;
 mod faults;
+mod login_files;
 mod logins;
 
 use std::thread;

@@ -42,6 +42,8 @@ pub(crate) enum Program {
     ShowMessage,
     /// Looks at the user's files. It is installed with this program.
     CheckFiles,
+    /// Runs the user's login shell. It is installed with this program.
+    CheckLogin,
     /// Asks an X display. It is installed with this program.
     Screen,
     /// chage(1)
@@ -61,6 +63,7 @@ impl Program {
             Self::TerminateSession => "/usr/bin/x2goterminate-session",
             Self::ShowMessage => "/usr/lib/x2gobroker/show-message",
             Self::CheckFiles => "/usr/lib/x2gobroker/check-files",
+            Self::CheckLogin => "/usr/lib/x2gobroker/check-login",
             Self::Screen => "/usr/lib/x2gobroker/x2gobroker-screen",
             Self::ShowAge => "/usr/bin/chage",
             Self::Xpra => shim::xpra::PROGRAM,

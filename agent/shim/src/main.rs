@@ -194,6 +194,7 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
             print(&[OK, FolderState::of_home(&target.account().home).line()])
         }
         Task::CheckFiles => run(Program::CheckFiles, &[]),
+        Task::CheckLogin => run(Program::CheckLogin, &[]),
         Task::CheckPgsqlpass => {
             let file = target.account().home.join(".x2go/pgsqlpass");
             print(&[OK, FolderState::of(&file).line()])

@@ -83,6 +83,8 @@ pub enum Task {
     CheckHome,
     /// Prints which of the user's files would stop a login.
     CheckFiles,
+    /// Prints whether the user's login files let a command of X2Go Client run.
+    CheckLogin,
     /// Prints whether the user has a password for x2goserver's PostgreSQL database.
     CheckPgsqlpass,
     /// Opens and closes a PAM session of sshd, which may create the home, and prints the state of that. x2gobroker does
@@ -191,6 +193,7 @@ impl Task {
             b"startxpralogin" => new_session(Self::StartXpraLogin, rest),
             b"checkaccount" => without_operands(Self::CheckAccount, rest),
             b"checkfiles" => without_operands(Self::CheckFiles, rest),
+            b"checklogin" => without_operands(Self::CheckLogin, rest),
             b"checkhome" => without_operands(Self::CheckHome, rest),
             b"checkpgsqlpass" => without_operands(Self::CheckPgsqlpass, rest),
             b"createhome" => without_operands(Self::CreateHome, rest),

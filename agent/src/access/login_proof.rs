@@ -45,6 +45,8 @@ pub enum ProofError {
     Signature(#[from] VerifyStatementError),
     #[error("the proof of the login has expired; check the clocks if it should not")]
     Expired,
+    #[error("its clock differs by {seconds} s from that of the operator's host; set both clocks")]
+    Clock { seconds: u64 },
     #[error("this login has been ended; the user has to log in again")]
     Ended,
     #[error("the proof of the login is not for this gateway")]
@@ -141,11 +143,20 @@ impl LoginProofs {
         }
     }
 
-    /// Returns whether an operator's certificate has just signed this, for `x2gobrokerctl check-login`.
-    pub(crate) fn is_check_of_operator(&self, proof: &v1::LoginProof) -> bool {
-        let signer = self.operators.learn(&proof.signer);
-        let time = signer.and_then(|signer| signer.verify_check(&proof.token));
-        time.is_ok_and(|time| time.abs_diff(self.now()) <= MAX_SKEW + CHECK_LIFE)
+    /// Returns None unless an operator's certificate has signed this, for `x2gobrokerctl check-login`. Fails unless that
+    /// was just now.
+    pub(crate) fn check_of_operator(
+        &self,
+        proof: &v1::LoginProof,
+    ) -> Option<Result<(), ProofError>> {
+        let signer = self.operators.learn(&proof.signer).ok()?;
+        let difference = signer.verify_check(&proof.token).ok()?.abs_diff(self.now());
+        let seconds = difference / 1000;
+        Some(
+            (difference <= MAX_SKEW + CHECK_LIFE)
+                .then_some(())
+                .ok_or(ProofError::Clock { seconds }),
+        )
     }
 
     /// Ends the logins of a user up to a time. A broker can't end future ones.

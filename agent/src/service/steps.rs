@@ -1,5 +1,6 @@
 //! Handlers of the RPCs about the steps of a login.
 
+use pki::Subject;
 use proto::{Permission, Step, Username, v1};
 use tokio::sync::Semaphore;
 use tonic::Request;
@@ -73,33 +74,49 @@ impl AgentService {
             user,
             target,
             proof,
+            runs_login,
         } = request.into_inner();
         let user = Username::parse(&user)?;
         tracing::info!(%user, by = %caller.node, "checking the steps of a login");
-        let proof = proof.as_ref();
-        let is_allowed = proof.is_some_and(|proof| self.proofs.is_check_of_operator(proof))
-            || self.proofs.check(&caller, &user, proof).await.is_ok()
-            || self
-                .permit(Permission::CheckLogin, &caller, proof)
-                .await
-                .is_ok();
-        let steps = if is_allowed {
-            let steps = self.steps.of_login(&user, target.into()).await;
-            self.inventory.set_obstacles(self.steps.obstacles());
-            steps
-        } else {
-            let mut steps = vec![Step::Account.unknown(UNPROVEN)];
-            steps.extend(self.steps.of_target(target.into()).await);
-            steps
+        let steps = match self.permit_check(&caller, &user, proof.as_ref()).await {
+            Ok(()) => {
+                let mut steps = self.steps.of_login(&user, target.into()).await;
+                self.inventory.set_obstacles(self.steps.obstacles());
+                if runs_login {
+                    self.steps.run_login(&user, &mut steps).await;
+                }
+                steps
+            }
+            Err(why) => {
+                let mut steps =
+                    vec![Step::Account.unknown(format!("this server refuses the check: {why}"))];
+                steps.extend(self.steps.of_target(target.into()).await);
+                steps
+            }
         };
         Ok(v1::CheckLoginResponse {
             steps: steps.into_iter().map(Into::into).collect(),
         })
     }
-}
 
-const UNPROVEN: &str =
-    "not checked: this server has no proof that an operator asks; use a current x2gobrokerctl";
+    /// Operators, the help desk and the user may ask.
+    async fn permit_check(
+        &self,
+        caller: &Subject,
+        user: &Username,
+        proof: Option<&v1::LoginProof>,
+    ) -> Result<(), ServiceError> {
+        if let Some(fresh) = proof.and_then(|proof| self.proofs.check_of_operator(proof)) {
+            return Ok(fresh?);
+        }
+        if self.proofs.check(caller, user, proof).await.is_ok() {
+            return Ok(());
+        }
+        self.permit(Permission::CheckLogin, caller, proof)
+            .await
+            .map(drop)
+    }
+}
 
 /// The permit to look for programs.
 static LOOKING: Semaphore = Semaphore::const_new(1);

@@ -41,6 +41,11 @@ impl ShimClient {
         self.probe(&[user.as_str(), "checkfiles"]).await
     }
 
+    /// Returns what `deploy/x2goserver/check-login` prints.
+    pub(crate) async fn run_login(&self, user: &Username) -> Result<String, ShimError> {
+        self.probe(&[user.as_str(), "checklogin"]).await
+    }
+
     /// Returns what `chage --list` prints.
     pub(crate) async fn account_ages(&self, user: &Username) -> Result<String, ShimError> {
         self.probe(&[user.as_str(), "checkaccount"]).await

@@ -20,7 +20,12 @@ pub(super) async fn look_up(user: &Username) -> (Option<User>, StepResult) {
             (Some(account), found)
         }
         Ok(Some(account)) => {
-            let text = format!("the shell {} runs no commands", account.shell.display());
+            let fault = if account.shell.exists() {
+                "runs no commands"
+            } else {
+                "is not installed"
+            };
+            let text = format!("the shell {} {fault}", account.shell.display());
             (None, Step::Account.failed(Code::AccountMissing, text))
         }
         Ok(None) => (

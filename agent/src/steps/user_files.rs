@@ -11,9 +11,6 @@ pub(super) fn failure(findings: &str, user: &str) -> Option<StepResult> {
             ("foreign", file @ (".x2go" | ".Xauthority")) => {
                 format!("~/{file} belongs to another user")
             }
-            ("ends", file @ (".bashrc" | ".bash_profile" | ".profile")) => {
-                format!("~/{file} runs exec or exit also in shells that are not interactive")
-            }
             _ => return None,
         })
     })?;
@@ -39,7 +36,7 @@ mod tests {
     #[test]
     fn user_chooses_no_text_for_the_operator() {
         assert_eq!(
-            failure("foreign run this as root\nends \x1b[2J\n", "ann"),
+            failure("foreign run this as root\nforeign \x1b[2J\n", "ann"),
             None
         );
         let found = failure("link .x2go\nforeign .Xauthority\n", "ann").unwrap();

@@ -276,12 +276,19 @@ async fn account_is_checked_only_for_its_user_or_an_operator() {
         let request = v1::CheckLoginRequest {
             user: "alice".to_owned(),
             target: None,
+            runs_login: false,
             proof,
         };
         let answer = server.client(Role::Broker).check_login(request).await;
         let steps = answer.unwrap().into_inner().steps;
-        let is_refused = steps.iter().any(|step| step.text.contains("no proof"));
+        let is_refused = steps
+            .iter()
+            .any(|step| step.text.contains("refuses the check"));
         assert_eq!(!is_refused, is_checked, "row {row}: {steps:?}");
+        let names_clock = steps
+            .iter()
+            .any(|step| step.text.contains("set both clocks"));
+        assert_eq!(names_clock, row == 3, "row {row}: {steps:?}");
     }
 }
 
@@ -305,10 +312,13 @@ async fn each_role_gives_only_its_own_orders() {
         let check = v1::CheckLoginRequest {
             user: "alice".to_owned(),
             target: None,
+            runs_login: false,
             proof: proof(),
         };
         let steps = broker.check_login(check).await.unwrap().into_inner().steps;
-        let is_refused = steps.iter().any(|step| step.text.contains("no proof"));
+        let is_refused = steps
+            .iter()
+            .any(|step| step.text.contains("refuses the check"));
         errors.push((
             "check",
             is_refused.then(|| tonic::Status::permission_denied("")),

@@ -95,5 +95,5 @@ fn text(report: LoginReport, options: &Options) -> String {
     format!("{headline}\n{assumption}\n{unchecked}\n\n{verdicts}\n{steps}")
 }
 
-/// A replica waits for the last attempt, for PAM and for the agents.
-const TIMEOUT: Duration = Duration::from_secs(19);
+/// A replica waits for the last attempt, for PAM, and for the agents, which may run the user's login.
+const TIMEOUT: Duration = Duration::from_secs(28);

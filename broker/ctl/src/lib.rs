@@ -91,6 +91,9 @@ enum Command {
     /// server's max_sessions. The check uses the main broker configuration, not the additional
     /// brokers in `[brokers]`.
     ///
+    /// If the user's last attempt gave no session, the server of that attempt also runs the user's
+    /// login files, unless you use --json.
+    ///
     /// The exit status is 0 if there is a server on which no step fails, 1 if there is none or a broker
     /// refuses the user, and 2 if the command line is invalid.
     CheckLogin(check_login::Options),
@@ -235,9 +238,14 @@ fn run(ctl: &Ctl) -> Result<()> {
             let replicas = ctl.members.replicas(&identity)?;
             return usage::run(&replicas, &ctl.members.identity, options, ctl.json).await;
         }
-        let text = tokio::time::timeout(DEADLINE, ctl.answer(&identity))
+        let limit = match ctl.command {
+            // These make two calls that can be slow.
+            Command::CheckLogin(_) | Command::Suspend(_) | Command::Terminate(_) => DEADLINE * 3,
+            _ => DEADLINE,
+        };
+        let text = tokio::time::timeout(limit, ctl.answer(&identity))
             .await
-            .with_context(|| format!("there was no answer within {DEADLINE:?}"))??;
+            .with_context(|| format!("there was no answer within {limit:?}"))??;
         print(&text)?;
         if let Command::Drain(options) = &ctl.command
             && options.wait

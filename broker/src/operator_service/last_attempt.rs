@@ -91,6 +91,19 @@ impl LastAttempt {
         )))
     }
 
+    /// Returns whether a recent attempt has led to this server, and has given no session there.
+    pub(crate) fn gave_no_session(
+        &self,
+        view: &FarmView,
+        server: &NodeView,
+        user: &Username,
+    ) -> bool {
+        self.server().is_some()
+            && self
+                .shortfall(view, server, user)
+                .is_some_and(|shortfall| shortfall.stage < AttemptStage::Started)
+    }
+
     /// Returns None unless the attempt has led to this server, and has given no desktop so far.
     fn shortfall(&self, view: &FarmView, server: &NodeView, user: &Username) -> Option<Shortfall> {
         let failed = server.starts.failure_of(user);

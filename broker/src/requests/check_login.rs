@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::operator::{CheckLoginRequest, CheckLoginResponse, ProfileCheck, ServerCheck};
-use proto::v1::{LoginProof, LoginTarget};
+use proto::v1::{self, LoginProof, LoginTarget};
 use proto::{BrokerUser, Code, LoginClient, NodeId, Readiness, Step, StepResult, Username};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -312,7 +312,15 @@ impl Broker {
         let view = self.services.feed.view();
         let servers = planned.iter().flat_map(|plan| &plan.servers);
         let questions = servers.filter_map(|(_, question)| question.as_ref());
-        let answers = ask_agents(&view, questions, proof).await;
+        // Browsers run their login in another way.
+        let with_login = questions.clone().find(|(node, account, target)| {
+            let gave_no_session = |server| last_attempt.gave_no_session(&view, server, account);
+            !target.is_for_browser && view.node(node).is_some_and(gave_no_session)
+        });
+        let mut answers = ask_agents(&view, questions, with_login, proof).await;
+        if let Some(asked) = with_login {
+            share_login(asked, &mut answers);
+        }
         let checks = planned
             .into_iter()
             .map(|plan| plan.finish(&view, &answers, last_attempt));
@@ -369,12 +377,27 @@ impl Plan<'_> {
     }
 }
 
+/// Copies the result of [`Step::Login`] to the other profiles with the same server and account.
+fn share_login(asked: &Question, answers: &mut HashMap<Question, Vec<StepResult>>) {
+    let mut own = answers.get(asked).into_iter().flatten();
+    let login = own.find(|step| step.is_of(Step::Login)).cloned();
+    let (node, account, target) = asked;
+    for ((other_node, other_account, other_target), steps) in answers {
+        if other_node == node && other_account == account && other_target != target {
+            steps.extend(login.clone());
+        }
+    }
+}
+
+/// The agent of `with_login` also runs the user's login files.
 async fn ask_agents<'a>(
     view: &FarmView,
     questions: impl Iterator<Item = &'a Question>,
+    with_login: Option<&Question>,
     proof: Option<&LoginProof>,
 ) -> HashMap<Question, Vec<StepResult>> {
-    let deadline = Instant::now() + TIMEOUT;
+    let limit = with_login.map_or(TIMEOUT, |_| TIMEOUT + LOGIN_TIMEOUT);
+    let deadline = Instant::now() + limit;
     let permits = Arc::new(Semaphore::new(MAX_CALLS));
     let mut answers = HashMap::new();
     let mut calls = JoinSet::new();
@@ -383,15 +406,20 @@ async fn ask_agents<'a>(
         if answers.insert(question.clone(), late).is_none()
             && let Some(link) = view.link(&question.0)
         {
-            let (link, proof) = (link.clone(), proof.cloned());
+            let (_, account, target) = question;
+            let request = v1::CheckLoginRequest {
+                user: account.to_string(),
+                target: Some(target.clone()),
+                proof: proof.cloned(),
+                runs_login: with_login == Some(question),
+            };
+            let limit = if request.runs_login { limit } else { TIMEOUT };
+            let link = link.clone();
             let question = question.clone();
             let permits = Arc::clone(&permits);
             calls.spawn(async move {
                 let _permit = permits.acquire().await;
-                let (_, account, target) = &question;
-                let steps = link
-                    .check_login(account, target.clone(), proof.as_ref(), TIMEOUT)
-                    .await;
+                let steps = link.check_login(request, limit).await;
                 (question, steps)
             });
         }
@@ -461,6 +489,8 @@ const MAX_PROFILES: usize = 10_000;
 const MAX_CALLS: usize = 64;
 /// An agent needs 6 s if a home hangs and another user is being checked.
 const TIMEOUT: Duration = Duration::from_secs(9);
+/// The limit in `deploy/x2goserver/check-login`, and a second to stop the login.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(9);
 
 #[cfg(test)]
 mod tests {

@@ -15,7 +15,7 @@ mod tests;
 use std::future::pending;
 use std::time::Duration;
 
-use proto::v1::LoginTarget;
+use proto::v1::{CheckLoginRequest, LoginTarget};
 use proto::{AttemptStage, NodeId};
 use runtime::LogLimit;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -142,12 +142,13 @@ impl<G: DesktopGate> DesktopServices<G> {
             methods: None,
             is_for_browser: true,
         };
-        let check = agent.check_login(
-            &desktop.account,
-            target,
-            desktop.proof.as_ref(),
-            CHECK_TIMEOUT,
-        );
+        let request = CheckLoginRequest {
+            user: desktop.account.to_string(),
+            target: Some(target),
+            proof: desktop.proof.clone(),
+            runs_login: false,
+        };
+        let check = agent.check_login(request, CHECK_TIMEOUT);
         failure.explain(check.await.unwrap_or_default());
     }
 

@@ -148,6 +148,7 @@ fn check_request(request: &Request, content: &[u8]) {
         Task::ListSessions
         | Task::CheckAccount
         | Task::CheckFiles
+        | Task::CheckLogin
         | Task::CheckHome
         | Task::CheckPgsqlpass
         | Task::CreateHome

@@ -102,6 +102,10 @@ pub fn install_shim(lab: &Lab, server: HostName) {
             include_str!("../../../deploy/x2goserver/check-files"),
         ),
         (
+            "check-login",
+            include_str!("../../../deploy/x2goserver/check-login"),
+        ),
+        (
             "with-shortcuts",
             include_str!("../../../deploy/x2goserver/with-shortcuts"),
         ),
@@ -128,7 +132,7 @@ pub const PROFILES_PATH: &str = "/etc/x2go/broker/x2gobroker-sessionprofiles.con
 pub const OPERATOR: &str = "/etc/x2go/broker/operator";
 const INSTALL: &str = r#"
     install -D -o root -g "$2" -m 4750 "$1/x2gobroker-agent" /usr/lib/x2go/x2gobroker-agent
-    install -D -m 755 -t /usr/lib/x2gobroker /run/check-files /run/show-message /run/suspend-session /run/client-commands /run/tuning /run/with-shortcuts
+    install -D -m 755 -t /usr/lib/x2gobroker /run/check-files /run/check-login /run/show-message /run/suspend-session /run/client-commands /run/tuning /run/with-shortcuts
     install -m 644 -t /etc/profile.d /run/x2gobroker.sh
     ln -sf "$1/x2gobroker-screen" /usr/lib/x2gobroker
     for event in post-start pre-resume post-resume pre-suspend; do

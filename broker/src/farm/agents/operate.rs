@@ -8,8 +8,8 @@ use proto::v1::act_for_operator_request::Act;
 use proto::v1::{
     ActForOperatorRequest, AddKeyRequest, CheckLoginRequest, EndLoginsRequest,
     ExplainStartsRequest, ListDesktopsRequest, ListSessionsRequest, ListXpraSessionsRequest,
-    LoginProof, LoginTarget, MissingProgramsRequest, MissingProgramsResponse, SetDrainRequest,
-    SuspendRequest, TerminateRequest, UsageRequest, UsageResponse, XpraServer,
+    LoginProof, MissingProgramsRequest, MissingProgramsResponse, SetDrainRequest, SuspendRequest,
+    TerminateRequest, UsageRequest, UsageResponse, XpraServer,
 };
 use proto::{
     ADD_KEY_TIMEOUT, Desktop, Drain, FailedStart, KeyGrant, KeyOutcome, NodeState, SessionId,
@@ -161,16 +161,9 @@ impl AgentLink {
     /// Runs the steps of a login on this server.
     pub(crate) async fn check_login(
         &self,
-        user: &Username,
-        target: LoginTarget,
-        proof: Option<&LoginProof>,
+        request: CheckLoginRequest,
         limit: Duration,
     ) -> Result<Vec<StepResult>, AskError> {
-        let request = CheckLoginRequest {
-            user: user.as_str().to_owned(),
-            target: Some(target),
-            proof: proof.cloned(),
-        };
         let answer = self
             .answer(limit, self.client().check_login(request))
             .await?;
@@ -260,7 +253,7 @@ impl AgentLink {
 }
 
 /// More than a login has.
-const MAX_STEPS: usize = 16;
+const MAX_STEPS: usize = 20;
 
 /// The agent's own limit, and some time for its answer.
 const ADD_KEY_CALL_TIMEOUT: Duration = ADD_KEY_TIMEOUT.saturating_add(Duration::from_millis(500));
