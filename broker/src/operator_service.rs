@@ -61,6 +61,7 @@ pub use report::live_state;
 pub use server_state::ServerState;
 pub use summary::summary;
 pub use verdicts::{LoginReport, ProfileVerdict, StepRow, Verdict};
+pub(crate) use verdicts::{NO_ACCOUNT, ONLY_RESUME};
 
 /// Answers operators from the farm view, and removes servers from it that they say are gone.
 #[derive(Debug)]

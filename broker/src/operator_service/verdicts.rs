@@ -1,6 +1,6 @@
 //! The result of a login check as operators read it: a headline, a verdict for each profile, and the steps behind them.
 
-use proto::operator::{BrokerCheck, CheckLoginResponse, ProfileCheck, Session};
+use proto::operator::{BrokerCheck, CheckLoginResponse, ProfileCheck, ServerCheck, Session};
 use proto::{Code, LoginClient, Outcome, Step, StepResult, v1};
 use runtime::printable;
 
@@ -176,13 +176,6 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
     if let Some((Verdict::Fails, reason)) = &of_resume {
         return with(Verdict::Fails, reason);
     }
-    let failure = most_relevant_failure(profile);
-    let n_servers = profile.servers.len();
-    let n_working = profile
-        .servers
-        .iter()
-        .filter(|server| server.would_work)
-        .count();
     let acl = profile.acl.clone().map(StepResult::from);
     let of_servers = profile.servers.iter().flat_map(|server| &server.steps);
     let doubt = acl.filter(|acl| !acl.has_passed()).or_else(|| {
@@ -193,25 +186,74 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
         .map(|step| step.text)
         .or(of_resume.map(|(_, reason)| reason))
         .or_else(|| unexplained_attempt(check, profile));
-    match (doubt, failure) {
-        _ if n_working == 0 && profile.unchecked_servers > 0 => with(
-            Verdict::Unknown,
-            "too many servers; check this profile alone",
-        ),
-        (_, failure) if n_working == 0 => with(
-            Verdict::Fails,
-            failure.as_deref().unwrap_or("it has no server"),
-        ),
-        (Some(doubt), _) => with(Verdict::Unknown, &doubt),
-        (None, Some(failure)) => with(
-            Verdict::Works,
-            &format!("on {n_working} of {n_servers} servers; not on {failure}"),
-        ),
-        (None, None) => {
-            let names = first_names(profile.servers.iter().map(|server| server.server.as_str()));
-            with(Verdict::Works, &format!("on {names}"))
+    let mut working = Vec::new();
+    let mut unchecked = None;
+    for server in &profile.servers {
+        match Evidence::of(server) {
+            Evidence::Works => working.push(server),
+            Evidence::Unchecked(why) if server.has_session => {
+                let reason = format!("{}, which has the user's session: {why}", server.server);
+                return with(Verdict::Unknown, &reason);
+            }
+            Evidence::Unchecked(why) => {
+                unchecked.get_or_insert_with(|| format!("{}: {why}", server.server));
+            }
+            Evidence::Fails => {}
         }
     }
+    let failure = most_relevant_failure(profile);
+    if working.is_empty() {
+        let too_many = "too many servers; check this profile alone";
+        let unchecked = unchecked.as_deref();
+        return match unchecked.or((profile.unchecked_servers > 0).then_some(too_many)) {
+            Some(why) => with(Verdict::Unknown, why),
+            None => with(
+                Verdict::Fails,
+                failure.as_deref().unwrap_or("it has no server"),
+            ),
+        };
+    }
+    if let Some(doubt) = doubt {
+        return with(Verdict::Unknown, &doubt);
+    }
+    let share = format!("on {} of {} servers", working.len(), profile.servers.len());
+    let only_resume = working.iter().find_map(|server| {
+        let step = results(server).find(|step| step.text.ends_with(ONLY_RESUME))?;
+        Some(format!("on {}: {}", server.server, step.text))
+    });
+    let reason = only_resume
+        .or(failure.map(|failure| format!("{share}; not on {failure}")))
+        .or(unchecked.map(|unchecked| format!("{share}; not known for {unchecked}")))
+        .unwrap_or_else(|| {
+            let names = working.iter().map(|server| server.server.as_str());
+            format!("on {}", first_names(names))
+        });
+    with(Verdict::Works, &reason)
+}
+
+/// What the steps on one server show.
+enum Evidence {
+    /// Its agent has checked the user, and has found no fault.
+    Works,
+    /// With the reason.
+    Unchecked(String),
+    Fails,
+}
+
+impl Evidence {
+    fn of(server: &ServerCheck) -> Self {
+        let is_needed = |step: &StepResult| step.is_of(Step::Server) || step.is_of(Step::Account);
+        match results(server).find(|step| is_needed(step) && step.is_unknown()) {
+            _ if results(server).any(|step| step.has_failed()) => Self::Fails,
+            Some(step) => Self::Unchecked(step.text),
+            None if results(server).any(|step| step.is_of(Step::Account)) => Self::Works,
+            None => Self::Unchecked("its agent was not asked".to_owned()),
+        }
+    }
+}
+
+fn results(server: &ServerCheck) -> impl Iterator<Item = StepResult> {
+    server.steps.iter().cloned().map(StepResult::from)
 }
 
 /// A user who has a session is sent to its server, however well the others work.
@@ -222,7 +264,7 @@ fn obstacle_to_resume(profile: &ProfileCheck) -> Option<(Verdict, String)> {
         // Servers that take no new sessions still resume theirs.
         let failed = steps.filter(|step| step.has_failed() && !step.is_of(Step::Server));
         failed.map(|step| {
-            let stops_ssh = [Step::Port, Step::Account, Step::Sshd];
+            let stops_ssh = [Step::Port, Step::Account, Step::Sshd, Step::Login];
             let verdict = if stops_ssh.into_iter().any(|it| step.is_of(it)) {
                 Verdict::Fails
             } else {
@@ -249,6 +291,7 @@ fn most_relevant_failure(profile: &ProfileCheck) -> Option<String> {
     let (server, failure) = failures.min_by_key(|(_, step)| {
         let is_own = step.is_of(Step::Account)
             || step.is_of(Step::Home)
+            || step.is_of(Step::Login)
             || step.has_code(&Code::SshdRefuses);
         (!is_own, step.is_of(Step::Server))
     })?;
@@ -261,8 +304,13 @@ fn unexplained_attempt(check: &CheckLoginResponse, profile: &ProfileCheck) -> Op
         let mut steps = steps.iter().cloned().map(StepResult::from);
         steps.find(|step| step.has_code(&Code::StartFailed))
     };
-    let on_broker = failed_attempt(&check.steps).map(|step| step.to_string());
-    on_broker.or_else(|| {
+    let on_broker = failed_attempt(&check.steps).map(|step| step.text);
+    // The other servers may have the same files, but have not run them.
+    let in_login = profile.servers.iter().find_map(|server| {
+        let step = results(server).find(|step| step.has_code(&Code::LoginFileWrong))?;
+        Some(format!("{}: {step}", server.server))
+    });
+    on_broker.or(in_login).or_else(|| {
         let mut working = profile.servers.iter().filter(|server| server.would_work);
         working.find_map(|server| {
             Some(format!(
@@ -321,6 +369,9 @@ fn may_belong_to(session: &Session, profile: &ProfileCheck) -> bool {
 fn headline(check: &CheckLoginResponse, profiles: &[ProfileVerdict]) -> String {
     let user = &check.user;
     if let Some(failed) = check.steps.iter().find(|step| has_failed(step)) {
+        if check.steps.iter().any(|step| step.text == NO_ACCOUNT) {
+            return format!("There is no account {user} on {}.", check.broker);
+        }
         return format!(
             "A login of {user} would stop on the broker: {}.",
             failed.text
@@ -428,6 +479,11 @@ fn broker_steps(check: &CheckLoginResponse) -> Vec<StepRow> {
     rows
 }
 
+/// The text of [`Step::User`] for an unknown name.
+pub(crate) const NO_ACCOUNT: &str = "this broker host has no such account";
+/// How the text of [`Step::Server`] ends for a server that takes no new sessions, but has one of the user.
+pub(crate) const ONLY_RESUME: &str =
+    ", so the user can resume a session there, but start no new one";
 const UNCHECKED: &str = "Not checked: passwords, and whether the client reaches the broker and trusts its certificate or host key.";
 const PUSH: &str = "on the broker with the right profiles, run: x2gobrokerctl push";
 
@@ -443,9 +499,11 @@ mod tests {
         let server = |(would_work, number): (&bool, u8)| ServerCheck {
             server: format!("s{number}"),
             would_work: *would_work,
-            steps: Vec::from_iter(
-                (!would_work).then(|| Step::Server.failed(Code::ServerDown, "it is down").into()),
-            ),
+            steps: vec![if *would_work {
+                Step::Account.passed("").into()
+            } else {
+                Step::Server.failed(Code::ServerDown, "it is down").into()
+            }],
             has_session: false,
         };
         ProfileCheck {
@@ -463,7 +521,24 @@ mod tests {
         let home = || Step::Home.failed(Code::UserFileWrong, "foreign home");
         let port = || Step::Port.failed(Code::SshPortClosed, "no sshd");
         let missed = || Step::Start.warning(Code::StartFailed, "no session");
+        let silent = || Step::Server.unknown("no answer");
+        let login = || Step::Login.failed(Code::LoginFileWrong, "exec");
         for (servers, expected) in [
+            (vec![vec![silent()]], "unknown s1: no answer"),
+            (
+                vec![vec![Step::Account.unknown("refused")]],
+                "unknown s1: refused",
+            ),
+            (
+                vec![vec![drained()], vec![silent()]],
+                "unknown s2: no answer",
+            ),
+            (
+                vec![vec![], vec![silent()]],
+                "works on 1 of 2 servers; not known for s2: no answer",
+            ),
+            (vec![vec![login(), missed()]], "fails s1: exec"),
+            (vec![vec![], vec![login(), missed()]], "unknown s2: exec"),
             (
                 vec![vec![drained()], vec![home()]],
                 "fails s2: foreign home",
@@ -487,7 +562,11 @@ mod tests {
             let server = |(steps, number): (Vec<super::StepResult>, u8)| ServerCheck {
                 server: format!("s{number}"),
                 would_work: !steps.iter().any(super::StepResult::has_failed),
-                steps: steps.into_iter().map(Into::into).collect(),
+                steps: steps
+                    .into_iter()
+                    .chain([Step::Account.passed("")])
+                    .map(Into::into)
+                    .collect(),
                 has_session: false,
             };
             let check = CheckLoginResponse {

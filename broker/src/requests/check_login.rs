@@ -20,7 +20,9 @@ use crate::access::GroupName;
 use crate::autologin::methods;
 use crate::farm::view::FarmView;
 use crate::live_config::Backend;
-use crate::operator_service::{CheckError, LastAttempt, LoginChecker, ServerLogin, ssh_way};
+use crate::operator_service::{
+    CheckError, LastAttempt, LoginChecker, NO_ACCOUNT, ONLY_RESUME, ServerLogin, ssh_way,
+};
 use crate::profiles::{ProfileHost, SessionProfile, SessionProfiles};
 
 /// A profile before the agents have answered.
@@ -155,9 +157,7 @@ impl Broker {
             }
             Ok(Some(_)) => Step::User.passed(format!("uses the account {account}")),
             // Some PAM modules and web servers know users who have none.
-            Ok(None) => {
-                Step::User.warning(Code::UserUnknown, "this broker host has no such account")
-            }
+            Ok(None) => Step::User.warning(Code::UserUnknown, NO_ACCOUNT),
             Err(error) => Step::User.unknown(error.to_string()),
         };
         (Some(account), result)
@@ -314,16 +314,17 @@ impl Broker {
         let questions = servers.filter_map(|(_, question)| question.as_ref());
         // Browsers run their login in another way.
         let with_login = questions.clone().find(|(node, account, target)| {
-            let gave_no_session = |server| last_attempt.gave_no_session(&view, server, account);
-            !target.is_for_browser && view.node(node).is_some_and(gave_no_session)
+            let server = view.node(node).filter(|_| !target.is_for_browser);
+            server.is_some_and(|server| last_attempt.gave_no_session(&view, server, account))
         });
         let mut answers = ask_agents(&view, questions, with_login, proof).await;
         if let Some(asked) = with_login {
             share_login(asked, &mut answers);
         }
+        let now = self.services.clock.since_epoch();
         let checks = planned
             .into_iter()
-            .map(|plan| plan.finish(&view, &answers, last_attempt));
+            .map(|plan| plan.finish(&view, &answers, last_attempt, now));
         checks.collect()
     }
 }
@@ -334,17 +335,11 @@ impl Plan<'_> {
         view: &FarmView,
         answers: &HashMap<Question, Vec<StepResult>>,
         last_attempt: &LastAttempt,
+        now: Duration,
     ) -> ProfileCheck {
         let mut servers = Vec::new();
         for (host, question) in self.servers {
             let answer = question.as_ref().and_then(|question| answers.get(question));
-            let mut steps = vec![of_state(view, host)];
-            if self.login == ServerLogin::Browser {
-                steps.extend(of_browsers(view, self.profile, host));
-            }
-            steps.extend(answer.into_iter().flatten().cloned());
-            let warning = self.profile.kdrive_warning();
-            steps.extend(warning.map(|text| Step::Desktop.warning(Code::ProgramNeedsKDrive, text)));
             let has_session = question.as_ref().is_some_and(|(node, account, _)| {
                 let server = view.node(node);
                 let mut sessions = server
@@ -355,6 +350,13 @@ impl Plan<'_> {
                     !session.id.is_xpra() && profile.is_none_or(|id| *id == self.profile.id)
                 })
             });
+            let mut steps = vec![of_state(view, host, has_session, now)];
+            if self.login == ServerLogin::Browser {
+                steps.extend(of_browsers(view, self.profile, host));
+            }
+            steps.extend(answer.into_iter().flatten().cloned());
+            let warning = self.profile.kdrive_warning();
+            steps.extend(warning.map(|text| Step::Desktop.warning(Code::ProgramNeedsKDrive, text)));
             steps.extend(question.and_then(|(node, account, _)| {
                 last_attempt.step_of_server(view, view.node(&node)?, &account, self.login)
             }));
@@ -452,7 +454,11 @@ fn of_browsers(
 }
 
 /// Returns the result of [`Step::Server`].
-fn of_state(view: &FarmView, host: &ProfileHost) -> StepResult {
+fn of_state(view: &FarmView, host: &ProfileHost, has_session: bool, now: Duration) -> StepResult {
+    let resumes = |readiness: &Readiness| match readiness {
+        Readiness::Draining(drain) => !drain.is_closed(now),
+        other => *other == Readiness::Full,
+    };
     let server = view.hosts().resolve(host).and_then(|node| view.node(node));
     match server {
         _ if view.is_revoked(host) => StepResult {
@@ -475,6 +481,9 @@ fn of_state(view: &FarmView, host: &ProfileHost) -> StepResult {
                 Code::ServerNotReady,
                 format!("it is the last choice: {why}"),
             ),
+            (other, _) if has_session && resumes(other) => {
+                Step::Server.warning(Code::ServerNotReady, format!("it is {other}{ONLY_RESUME}"))
+            }
             (other, _) => Step::Server.failed(Code::ServerNotReady, format!("it is {other}")),
         },
     }
@@ -503,7 +512,8 @@ mod tests {
         let view = view_with_revoked("s2");
         let (profiles, _) = SessionProfiles::parse("profiles", "[a]\nhost=s1,s2").unwrap();
         let hosts = profiles.get("a").unwrap().hosts.iter();
-        let failures = hosts.map(|host| of_state(&view, host).has_failed());
+        let failures =
+            hosts.map(|host| of_state(&view, host, false, std::time::Duration::ZERO).has_failed());
         assert_eq!(Vec::from_iter(failures), [false, true]);
     }
 }

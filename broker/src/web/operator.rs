@@ -252,8 +252,10 @@ async fn user(
             ..SessionsRequest::default()
         })
         .await;
+    let account = page.sources.farm.accounts.of_user(&name).await;
     render(&UserPage {
         frame: page.frame(&operator),
+        lacks_account: matches!(account, Ok(None)),
         name,
         sessions,
         events,

@@ -81,6 +81,8 @@ pub(super) struct ServerPage {
 pub(super) struct UserPage {
     pub(super) frame: Frame,
     pub(super) name: String,
+    /// Whether this host certainly has no such account.
+    pub(super) lacks_account: bool,
     pub(super) sessions: Vec<Session>,
     pub(super) events: Events,
 }

@@ -327,6 +327,7 @@ fn pages_of_servers_and_users_list_sessions() {
     assert!(!server.contains("Drain"), "{server}");
 
     let page = UserPage {
+        lacks_account: false,
         frame: frame(),
         name: "<script>".to_owned(),
         sessions: vec![session("<script>", "s1", "running")],
@@ -344,6 +345,7 @@ fn pages_of_servers_and_users_list_sessions() {
 #[test]
 fn sessions_can_be_ended_on_servers_that_are_up() {
     let page = |node: &str| UserPage {
+        lacks_account: false,
         frame: frame(),
         name: "bob".to_owned(),
         sessions: vec![session("bob", node, "running")],
