@@ -30,7 +30,7 @@ use std::time::Duration;
 use logins::NameService;
 use nix::unistd::User;
 use proto::screen::BrowserAccess;
-use proto::{Code, NodeId, Step, StepResult, Username};
+use proto::{Code, NodeId, PublicKey, Step, StepResult, Username};
 use runtime::locked;
 use shim::folder_state::FolderState;
 use tokio::sync::Semaphore;
@@ -151,6 +151,11 @@ impl Steps {
         timeout(STEP_TIMEOUT, self.0.sshd.against_password(user))
             .await
             .ok()?
+    }
+
+    /// Returns whether sshd refuses the type of this key for X2Go Client, and accepts the other.
+    pub(crate) fn needs_other_type(&self, key: &PublicKey) -> bool {
+        self.0.sshd.needs_other_type(key)
     }
 
     /// Returns how brokers log in to sshd for browsers, or why they can't. Blocks briefly.

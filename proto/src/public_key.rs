@@ -77,6 +77,10 @@ impl PublicKey {
         key
     }
 
+    pub fn is_rsa(&self) -> bool {
+        self.without_options().starts_with("ssh-rsa ")
+    }
+
     /// The options, unchanged.
     pub fn options(&self) -> impl Iterator<Item = &str> {
         let (options, _) = self.parts();

@@ -125,6 +125,7 @@ pub(crate) async fn outcome(
 ) -> v1::KeyOutcome {
     let request = v1::AddKeyRequest {
         is_for_password_alone: false,
+        has_other_type: false,
         node: "s1".to_owned(),
         user: user.to_owned(),
         key: Some(key),
@@ -244,6 +245,7 @@ async fn agent_installs_keys_for_its_own_node_and_counts_them() {
     assert_eq!(installed, v1::KeyOutcome::Installed);
     let elsewhere = v1::AddKeyRequest {
         is_for_password_alone: false,
+        has_other_type: false,
         node: "s2".to_owned(),
         user: "alice".to_owned(),
         key: Some(key(2, 0)),

@@ -127,6 +127,7 @@ impl AgentService {
             key,
             proof,
             is_for_password_alone,
+            has_other_type,
         } = request.into_inner();
         let user = self
             .checked_user(&caller, &node, &user, proof.as_ref())
@@ -138,6 +139,9 @@ impl AgentService {
             });
         }
         let outcome = match KeyGrant::try_from(key.unwrap_or_default()) {
+            Ok(grant) if has_other_type && self.steps.needs_other_type(&grant.key) => {
+                KeyOutcome::OtherType
+            }
             Ok(grant) => {
                 let holder = Holder {
                     account: user.clone(),

@@ -49,7 +49,14 @@ impl From<Option<LoginTarget>> for Target {
         Self {
             port: port_of(wire.port),
             command: wire.command,
-            methods: wire.methods.as_ref().and_then(Methods::from_wire),
+            methods: wire
+                .methods
+                .as_ref()
+                .and_then(Methods::from_wire)
+                .map(|mut methods| {
+                    methods.is_browser = wire.is_for_browser;
+                    methods
+                }),
             is_for_browser: wire.is_for_browser,
         }
     }

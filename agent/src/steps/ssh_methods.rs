@@ -4,7 +4,7 @@ use proto::sshd::{SshdSettings, value_of};
 use proto::v1::SshMethods;
 use proto::{Code, KeyFile};
 
-use super::sshd_rules::Conditions;
+use super::sshd_rules::{ClientKeys, Conditions, NO_CLIENT_KEYS};
 use crate::keys::{KeysMode, sshd_settings};
 
 /// How a client can authenticate.
@@ -14,6 +14,8 @@ pub(crate) struct Methods {
     has_own_key: bool,
     has_password: bool,
     has_kerberos: bool,
+    /// Its temporary key has a type that the agent has chosen.
+    pub(super) is_browser: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +37,7 @@ impl Methods {
             has_own_key: wire.has_own_key,
             has_password: wire.has_password,
             has_kerberos: wire.has_kerberos,
+            is_browser: false,
         })
     }
 
@@ -88,6 +91,7 @@ impl Methods {
             _ if !settings.is_on("PubkeyAuthentication") => Some("sshd takes no keys"),
             _ if self.has_own_key => None,
             _ if keys == KeysMode::Off => Some("the agent installs no temporary keys"),
+            _ if !self.is_browser && !ClientKeys::of(settings).any() => Some(NO_CLIENT_KEYS),
             TemporaryKey::In(file) => {
                 let unfound =
                     sshd_settings::unfound_keys(settings, keys, std::slice::from_ref(file));

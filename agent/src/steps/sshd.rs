@@ -11,7 +11,7 @@ use nix::unistd::User;
 use pki::LEAF_KEY;
 use proto::screen::BrowserAccess;
 use proto::sshd::SshdSettings;
-use proto::{Code, KeyFile, Step, StepResult, Username};
+use proto::{Code, KeyFile, PublicKey, Step, StepResult, Username};
 use runtime::locked;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::limit::STEP_TIMEOUT;
 use super::needs::Needs;
 use super::ssh_methods::{self, Methods};
-use super::sshd_rules::{self, Conditions};
+use super::sshd_rules::{self, ClientKeys, Conditions, NO_CLIENT_KEYS};
 use super::{account, user_files};
 use crate::config::Config;
 use crate::host;
@@ -188,6 +188,15 @@ impl Sshd {
     pub(super) fn for_browsers(&self) -> BrowserAccess {
         let settings = self.known().and_then(|known| known.general.clone());
         algorithms::for_browsers(&settings.unwrap_or_default(), &self.own_key)
+    }
+
+    /// Returns whether sshd refuses the type of this key for X2Go Client, and accepts the other.
+    pub(super) fn needs_other_type(&self, key: &PublicKey) -> bool {
+        let accepted = self
+            .known()
+            .and_then(|known| known.general.as_ref().map(ClientKeys::of));
+        let rsa = !key.is_rsa();
+        accepted == Some(ClientKeys { rsa, ecdsa: !rsa })
     }
 
     pub(super) fn of_all_users(&self) -> StepResult {
@@ -389,10 +398,11 @@ fn lack_of_method(why: &str) -> StepResult {
 }
 
 fn without_keys(settings: &SshdSettings) -> Option<StepResult> {
-    let text = format!(
-        "sshd has \"{}\", so users must type their passwords",
-        sshd_rules::against_keys(settings)?
-    );
+    let text = match sshd_rules::against_keys(settings) {
+        Some(line) => format!("sshd has \"{line}\", so users must type their passwords"),
+        None if ClientKeys::of(settings).any() => return None,
+        None => format!("{NO_CLIENT_KEYS}, so users of X2Go Client must type their passwords"),
+    };
     Some(Step::Keys.warning(Code::KeysRefused, text))
 }
 

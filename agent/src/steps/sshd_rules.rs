@@ -75,13 +75,46 @@ fn first_line(settings: &SshdSettings, lines: &[(&str, &str)]) -> Option<String>
         .find_map(|(keyword, value)| line_if(settings, keyword, |found| found == *value))
 }
 
-/// Returns a line with which sshd refuses temporary keys.
+/// Returns a line with which sshd refuses all temporary keys.
 pub(super) fn against_keys(settings: &SshdSettings) -> Option<String> {
-    line_if(settings, "PubkeyAuthentication", |value| value == "no").or_else(|| {
-        line_if(settings, "RequiredRSASize", |value| {
-            value.parse().is_ok_and(|bits: u32| bits > KEY_BITS)
-        })
-    })
+    line_if(settings, "PubkeyAuthentication", |value| value == "no")
+}
+
+/// The types of the keys for X2Go Client that sshd accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ClientKeys {
+    pub(super) rsa: bool,
+    pub(super) ecdsa: bool,
+}
+
+impl ClientKeys {
+    pub(super) fn of(settings: &SshdSettings) -> Self {
+        let is_too_short = |value: &str| value.parse().is_ok_and(|bits: u32| bits > KEY_BITS);
+        let accepts = |algorithm: &str| accepts_user_key(settings, algorithm);
+        Self {
+            rsa: ["rsa-sha2-512", "rsa-sha2-256", "ssh-rsa"]
+                .into_iter()
+                .any(accepts)
+                && !settings.values("RequiredRSASize").any(is_too_short),
+            ecdsa: accepts("ecdsa-sha2-nistp256"),
+        }
+    }
+
+    pub(super) fn any(self) -> bool {
+        self.rsa || self.ecdsa
+    }
+}
+
+pub(super) fn accepts_user_key(settings: &SshdSettings, algorithm: &str) -> bool {
+    // Before OpenSSH 8.5, the keyword has another name.
+    allows(settings, "PubkeyAcceptedAlgorithms", algorithm)
+        && allows(settings, "PubkeyAcceptedKeyTypes", algorithm)
+}
+
+/// A keyword that sshd does not print forbids nothing.
+pub(super) fn allows(settings: &SshdSettings, keyword: &str, algorithm: &str) -> bool {
+    let mut lists = settings.values(keyword);
+    lists.all(|list| list.split(',').any(|name| name == algorithm))
 }
 
 fn line_if(
@@ -93,6 +126,8 @@ fn line_if(
     Some(format!("{keyword} {value}"))
 }
 
+pub(super) const NO_CLIENT_KEYS: &str =
+    "PubkeyAcceptedAlgorithms of sshd allows neither ECDSA nor RSA keys of 3072 bits";
 const OF_CONNECTION: [&str; 6] = [
     "address",
     "host",
@@ -148,12 +183,28 @@ mod tests {
             (against_sessions(&settings), against_keys(&settings)),
             (None, None)
         );
-        let settings = SshdSettings::parse("disableforwarding yes\nrequiredrsasize 4096\n");
+        let settings = SshdSettings::parse("disableforwarding yes\n");
         assert_eq!(
             against_sessions(&settings).unwrap(),
             "DisableForwarding yes"
         );
-        assert_eq!(against_keys(&settings).unwrap(), "RequiredRSASize 4096");
+    }
+
+    #[test]
+    fn accepted_types_of_keys_are_found() {
+        for (printed, rsa, ecdsa) in [
+            ("requiredrsasize 3072", true, true),
+            ("requiredrsasize 4096", false, true),
+            (
+                "pubkeyacceptedalgorithms ssh-ed25519,rsa-sha2-512,rsa-sha2-256",
+                true,
+                false,
+            ),
+            ("pubkeyacceptedkeytypes ssh-ed25519", false, false),
+        ] {
+            let found = super::ClientKeys::of(&SshdSettings::parse(printed));
+            assert_eq!(found, super::ClientKeys { rsa, ecdsa }, "{printed}");
+        }
     }
 
     #[test]

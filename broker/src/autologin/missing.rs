@@ -19,6 +19,8 @@ pub(crate) enum NoKey {
     NotInstalled(String),
     /// The sshd of this server or SSH proxy asks for more than the user has given.
     Withheld(String),
+    /// The sshd of this server or SSH proxy accepts only the other type of key.
+    OtherType(String),
     /// The server or the SSH proxy has no agent that installs keys.
     NoAgent,
 }
@@ -29,7 +31,7 @@ impl NoKey {
         let [no_pair, not_installed, no_agent] = NO_KEY_REASONS;
         match self {
             Self::NoPair => no_pair,
-            Self::NotInstalled(_) | Self::Withheld(_) => not_installed,
+            Self::NotInstalled(_) | Self::Withheld(_) | Self::OtherType(_) => not_installed,
             Self::NoAgent => no_agent,
         }
     }
@@ -61,7 +63,7 @@ impl MissingKeys {
         let mut state = locked(&self.0);
         let (series, latest, kept) = match why {
             NoKey::NoPair => (&mut state.without_pair, user.to_string(), SHORTAGE_KEPT),
-            NoKey::NotInstalled(server) => {
+            NoKey::NotInstalled(server) | NoKey::OtherType(server) => {
                 let latest = format!("{user} on {server}");
                 (&mut state.not_installed, latest, FAILURE_KEPT)
             }

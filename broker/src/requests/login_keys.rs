@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use logins::pam_stack::split_code;
 use proto::logins::LoginRules;
-use proto::v1::LoginProof;
+use proto::v1::{AddKeyRequest, LoginProof};
 use proto::{KeyGrant, KeyOutcome, Username};
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -97,6 +97,7 @@ pub(super) async fn give_key(
         user,
         proof: login.proof.as_ref(),
         limit: KeyLimit::of_login(services, backend, &login.who),
+        has_other_type: false,
     };
     let without_key = |why: NoKey| {
         services.requests.login_without_key(why.label());
@@ -144,63 +145,79 @@ pub(super) async fn give_key(
         Some(agent) => agent,
         None => return without_key(NoKey::NoAgent),
     };
-    let choice = PairChoice::new(backend.autologin.key_type, profile, request, has_code);
-    let (key, given) = match &request.pubkey {
-        Some(own) => (own.clone(), GivenKey::OfClient),
-        None => match new_pair(services, choice, user).await {
-            Ok(pair) => (pair.public, GivenKey::Private(pair.private)),
-            Err(error) => {
-                warn!(%user, profile = %profile.id, %error, "no key; the user types their password");
-                return without_key(NoKey::NoPair);
-            }
-        },
-    };
-    let client = login.who.client().peer();
-    let life = if selected.resume.is_empty() {
-        backend.autologin.life
-    } else {
-        backend.autologin.life.max(CHOICE_LIFE)
-    };
-    let grant = KeyGrant {
-        life,
-        ..plan.grant(key.clone(), client)
-    };
-    let on_server = install_key(services, &view, agent, login_for_key, grant.clone());
-    // Without this key, the user still resumes a session without a password.
-    let for_new_session = async {
-        if let NewSession::On(_, agent) = &selected.new_session {
-            let _logged = install_key(services, &view, agent, login_for_key, grant).await;
-        }
-    };
-    // Fails only if the client needs the key to log in to the proxy.
-    let on_proxy = async {
-        let Some(proxy) = plan.proxy() else {
-            return Ok(());
+    let mut choice = PairChoice::new(backend.autologin.key_type, profile, request, has_code);
+    login_for_key.has_other_type = request.pubkey.is_none() && choice != PairChoice::Rsa;
+    loop {
+        let (key, given) = match &request.pubkey {
+            Some(own) => (own.clone(), GivenKey::OfClient),
+            None => match new_pair(services, choice, user).await {
+                Ok(pair) => (pair.public, GivenKey::Private(pair.private)),
+                Err(error) => {
+                    warn!(%user, profile = %profile.id, %error, "no key; the user types their password");
+                    return without_key(NoKey::NoPair);
+                }
+            },
         };
-        let agent = match view.node_installing_keys(&proxy.host) {
-            Some(node) => SelectedAgent::Mesh(node.clone()),
-            None if proxy.same_key && installs(&proxy.host) == Some(true) => {
-                let config = &backend.legacy_agents;
-                let policy = profile.host_key_policy.unwrap_or(config.host_key_policy);
-                let routes = Routes::by_name(&proxy.host, proxy.port);
-                SelectedAgent::Legacy(LegacyAgent::over_ssh(routes, policy, config))
-            }
-            None if proxy.same_key => return Err(NoKey::NoAgent),
-            None => return Ok(()),
+        let is_rsa = key.is_rsa();
+        let client = login.who.client().peer();
+        let life = if selected.resume.is_empty() {
+            backend.autologin.life
+        } else {
+            backend.autologin.life.max(CHOICE_LIFE)
         };
         let grant = KeyGrant {
             life,
-            ..plan.proxy_grant(key, client)
+            ..plan.grant(key.clone(), client)
         };
-        let installed = install_key(services, &view, &agent, login_for_key, grant).await;
-        if proxy.same_key { installed } else { Ok(()) }
-    };
-    let (on_server, on_proxy, ()) = tokio::join!(on_server, on_proxy, for_new_session);
-    match on_server.and(on_proxy) {
-        Ok(()) => given,
-        // No fault: the operator has not asked for a key, and the user answers sshd's questions.
-        Err(NoKey::Withheld(_)) if plan.replaces_password => GivenKey::Withheld,
-        Err(why) => without_key(why),
+        let on_server = install_key(services, &view, agent, login_for_key, grant.clone());
+        // Without this key, the user still resumes a session without a password.
+        let for_new_session = async {
+            if let NewSession::On(_, agent) = &selected.new_session {
+                let as_it_is = KeyLogin {
+                    has_other_type: false,
+                    ..login_for_key
+                };
+                let _logged = install_key(services, &view, agent, as_it_is, grant).await;
+            }
+        };
+        // Fails only if the client needs the key to log in to the proxy.
+        let on_proxy = async {
+            let Some(proxy) = plan.proxy() else {
+                return Ok(());
+            };
+            let agent = match view.node_installing_keys(&proxy.host) {
+                Some(node) => SelectedAgent::Mesh(node.clone()),
+                None if proxy.same_key && installs(&proxy.host) == Some(true) => {
+                    let config = &backend.legacy_agents;
+                    let policy = profile.host_key_policy.unwrap_or(config.host_key_policy);
+                    let routes = Routes::by_name(&proxy.host, proxy.port);
+                    SelectedAgent::Legacy(LegacyAgent::over_ssh(routes, policy, config))
+                }
+                None if proxy.same_key => return Err(NoKey::NoAgent),
+                None => return Ok(()),
+            };
+            let grant = KeyGrant {
+                life,
+                ..plan.proxy_grant(key, client)
+            };
+            let installed = install_key(services, &view, &agent, login_for_key, grant).await;
+            if proxy.same_key { installed } else { Ok(()) }
+        };
+        let (on_server, on_proxy, ()) = tokio::join!(on_server, on_proxy, for_new_session);
+        match on_server.and(on_proxy) {
+            Ok(()) => return given,
+            Err(NoKey::OtherType(_)) if login_for_key.has_other_type => {
+                login_for_key.has_other_type = false;
+                choice = if is_rsa {
+                    PairChoice::Ecdsa
+                } else {
+                    PairChoice::Rsa
+                };
+            }
+            // No fault: the operator has not asked for a key, and the user answers sshd's questions.
+            Err(NoKey::Withheld(_)) if plan.replaces_password => return GivenKey::Withheld,
+            Err(why) => return without_key(why),
+        }
     }
 }
 
@@ -210,6 +227,8 @@ struct KeyLogin<'a> {
     user: &'a Username,
     proof: Option<&'a LoginProof>,
     limit: KeyLimit,
+    /// Whether the client can get the other type of key, if sshd refuses this one.
+    has_other_type: bool,
 }
 
 /// Why agents must withhold a key if their sshd asks for more than a password.
@@ -297,15 +316,29 @@ async fn install_key(
     login: KeyLogin<'_>,
     grant: KeyGrant,
 ) -> Result<(), NoKey> {
-    let KeyLogin { user, proof, limit } = login;
-    let is_password_alone = limit != KeyLimit::None;
+    let KeyLogin {
+        user,
+        proof,
+        limit,
+        has_other_type,
+    } = login;
     let outcome = match agent {
         SelectedAgent::Legacy(agent) => {
             let agents = &services.legacy_agents;
             Ok(legacy_agents::install_key(agents, agent, user, grant).await)
         }
         SelectedAgent::Mesh(node) => match view.link(node) {
-            Some(link) => link.add_key(user, grant, proof, is_password_alone).await,
+            Some(link) => {
+                let request = AddKeyRequest {
+                    node: node.to_string(),
+                    user: user.to_string(),
+                    key: Some(grant.into()),
+                    proof: proof.cloned(),
+                    is_for_password_alone: limit != KeyLimit::None,
+                    has_other_type,
+                };
+                link.add_key(request).await
+            }
             None => Ok(KeyOutcome::Failed),
         },
     };
@@ -314,6 +347,7 @@ async fn install_key(
             debug!(%user, node = %agent, "installed a temporary key");
             return Ok(());
         }
+        Ok(KeyOutcome::OtherType) => return Err(NoKey::OtherType(agent.to_string())),
         Ok(KeyOutcome::Withheld) if limit == KeyLimit::ReplacesPassword => {
             debug!(%user, node = %agent, "no key in place of the password: sshd there asks for more");
             return Err(NoKey::Withheld(agent.to_string()));

@@ -112,9 +112,9 @@ const SOFTWARE: Expectation = Listed("x2goserver's installation");
 
 #[rustfmt::skip]
 pub(super) const FAULTS: &[Fault] = &[
-    server("banner, strict umask and shell timeout", Harmless, concat!(
+    server("strict umask, shell timeout and no ECDSA keys", Harmless, concat!(
         "printf 'umask 077\nreadonly TMOUT=900\n' >/etc/profile.d/site.sh; ",
-        sshd!("X11Forwarding no\nLoginGraceTime 60\nMaxAuthTries 4\nClientAliveInterval 15"),
+        sshd!("X11Forwarding no\nLoginGraceTime 60\nMaxAuthTries 4\nClientAliveInterval 15\nPubkeyAcceptedAlgorithms ssh-ed25519,rsa-sha2-512"),
     )).in_ci(),
 
     // sshd

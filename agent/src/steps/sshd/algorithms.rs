@@ -9,6 +9,8 @@ use proto::screen::{
 };
 use proto::sshd::SshdSettings;
 
+use crate::steps::sshd_rules::{accepts_user_key, allows};
+
 /// `own_key` is the key that the agent has named to sshd, which lists it among the host keys. Blocks briefly.
 pub(super) fn for_browsers(settings: &SshdSettings, own_key: &Path) -> BrowserAccess {
     for (keyword, offered) in [("KexAlgorithms", &KEY_EXCHANGES[..]), ("Ciphers", &CIPHERS)] {
@@ -17,11 +19,7 @@ pub(super) fn for_browsers(settings: &SshdSettings, own_key: &Path) -> BrowserAc
         }
     }
     let host_key = host_key(settings, own_key)?;
-    // Before OpenSSH 8.5, the keyword has another name.
-    let accepts = |name| {
-        allows(settings, "PubkeyAcceptedAlgorithms", name)
-            && allows(settings, "PubkeyAcceptedKeyTypes", name)
-    };
+    let accepts = |name| accepts_user_key(settings, name);
     // Enterprise Linux 8 has its crypto policy on the command line of sshd. In FIPS mode, it has no such host key.
     let has_ed25519 = host_key.as_str().starts_with(ED25519);
     let login_key = match (accepts(ED25519), accepts(ECDSA)) {
@@ -56,12 +54,6 @@ fn host_key(settings: &SshdSettings, own_key: &Path) -> Result<PublicKey, String
         "sshd has no Ed25519 or ECDSA HostKey that HostKeyAlgorithms allows, with a .pub file that all can read"
             .to_owned()
     })
-}
-
-/// A keyword that sshd does not print forbids nothing.
-fn allows(settings: &SshdSettings, keyword: &str, algorithm: &str) -> bool {
-    let mut lists = settings.values(keyword);
-    lists.all(|list| list.split(',').any(|name| name == algorithm))
 }
 
 fn lacks(keyword: &str, offered: &[&str]) -> String {

@@ -12,8 +12,8 @@ use proto::v1::{
     TerminateRequest, UsageRequest, UsageResponse, XpraServer,
 };
 use proto::{
-    ADD_KEY_TIMEOUT, Desktop, Drain, FailedStart, KeyGrant, KeyOutcome, NodeState, SessionId,
-    SessionRecord, StepResult, Username, WireError,
+    ADD_KEY_TIMEOUT, Desktop, Drain, FailedStart, KeyOutcome, NodeState, SessionId, SessionRecord,
+    StepResult, Username, WireError,
 };
 
 use super::link::{AgentLink, AskError, LONGEST_TIMEOUT};
@@ -172,20 +172,7 @@ impl AgentLink {
     }
 
     /// Installs a temporary key for the user's account.
-    pub async fn add_key(
-        &self,
-        user: &Username,
-        key: KeyGrant,
-        proof: Option<&LoginProof>,
-        is_for_password_alone: bool,
-    ) -> Result<KeyOutcome, AskError> {
-        let request = AddKeyRequest {
-            node: self.node.as_str().to_owned(),
-            user: user.as_str().to_owned(),
-            key: Some(key.into()),
-            is_for_password_alone,
-            proof: proof.cloned(),
-        };
+    pub(crate) async fn add_key(&self, request: AddKeyRequest) -> Result<KeyOutcome, AskError> {
         let response = self
             .answer(ADD_KEY_CALL_TIMEOUT, self.client().add_key(request))
             .await?;
