@@ -15,6 +15,8 @@ pub struct Drain {
     pub deadline: Option<Deadline>,
     /// What the users of the server are told, in one line; may be empty.
     pub message: String,
+    /// Who has ordered it, according to the agent; may be empty.
+    pub by: String,
 }
 
 /// The time limit of a drain, and the action that follows.

@@ -233,6 +233,7 @@ impl From<Readiness> for v1::Readiness {
             deadline_seconds,
             at_deadline: action.into(),
             message: drain.message,
+            by: drain.by,
         }
     }
 }
@@ -247,6 +248,7 @@ impl From<v1::Readiness> for Readiness {
             Ok(State::Draining) => Self::Draining(Drain {
                 reason,
                 deadline: deadline_of(wire.deadline_seconds, wire.at_deadline),
+                by: reason_line(&wire.by),
                 ..Drain::default()
                     .with_message(&wire.message)
                     .unwrap_or_default()

@@ -62,6 +62,7 @@ mod notices;
 mod one_name;
 mod operator_commands;
 mod operator_page;
+mod orders;
 mod own_desktop;
 mod packaged_hosts;
 mod problems;

@@ -5,6 +5,9 @@
 //! effect from then on. The first line is the reason. The optional second line is the deadline with its
 //! action: `deadline 1795888800 suspend`. Agents without support for deadlines read both lines as the
 //! reason. The optional last line is the message for users: `message TEXT`.
+//!
+//! Version 0.6.0 would reject another line, so a second file names the author. The text of the drain follows there, since that
+//! version replaces only the first file.
 
 use std::path::Path;
 use std::time::UNIX_EPOCH;
@@ -31,7 +34,12 @@ pub(super) fn load(path: &Path) -> Option<Drain> {
     };
     let text = String::from_utf8_lossy(&bytes);
     if let Some(drain) = parse(&text) {
-        return Some(drain);
+        let author = fs::read_to_string(path.with_extension(AUTHOR)).unwrap_or_default();
+        let by = author.split_once('\n').filter(|(_, of)| *of == text);
+        return Some(Drain {
+            by: by.map(|(by, _)| by.to_owned()).unwrap_or_default(),
+            ..drain
+        });
     }
     tracing::error!(
         path = %name,
@@ -49,9 +57,15 @@ pub(super) fn stored_at(path: &Path) -> Option<u64> {
 
 /// Writes the file, or removes it if `drain` is `None`. Blocks.
 pub(super) fn store(path: &Path, drain: Option<&Drain>) -> Result<(), FileError> {
+    let author = path.with_extension(AUTHOR);
     if let Some(drain) = drain {
-        return runtime::files::write_file(path, to_text(drain), 0o600);
+        let text = to_text(drain);
+        runtime::files::write_file(path, &text, 0o600)?;
+        let _or_anonymous =
+            runtime::files::write_file(&author, format!("{}\n{text}", drain.by), 0o600);
+        return Ok(());
     }
+    let _or_missing = fs::remove_file(author);
     match fs::remove_file(path) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             let text = format!("can't remove {}", path.display());
@@ -98,6 +112,8 @@ fn parse(text: &str) -> Option<Drain> {
 
 /// The name of the file in the state directory.
 pub(crate) const FILE: &str = "drain";
+/// The extension of the second file.
+const AUTHOR: &str = "author";
 
 #[cfg(test)]
 mod tests {

@@ -25,7 +25,10 @@ impl AgentService {
                     .await?
             }
         };
-        let drain = Drain::from_wire(request)?;
+        let drain = Drain::from_wire(request)?.map(|drain| Drain {
+            by: operator.clone(),
+            ..drain
+        });
         let deadline = drain.as_ref().and_then(|drain| drain.deadline);
         if let Some(deadline) = deadline {
             self.check_deadline(deadline)?;

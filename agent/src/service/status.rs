@@ -28,7 +28,7 @@ pub(super) enum ServiceError {
     Drain(#[from] DrainWireError),
     #[error("{source}: the time on this server is {now}")]
     Deadline { source: DeadlineError, now: String },
-    #[error("the message is not one line of at most 500 bytes")]
+    #[error("the message is empty, or is not one line of at most 500 bytes")]
     Message,
     #[error(transparent)]
     Operation(#[from] OperationError),
@@ -85,10 +85,9 @@ fn shim_code(error: &ShimError) -> Code {
             Code::ResourceExhausted
         }
         ShimError::TimedOut => Code::DeadlineExceeded,
-        ShimError::Start(_)
-        | ShimError::Socket(_)
-        | ShimError::Failed { .. }
-        | ShimError::InvalidAnswer => Code::Internal,
+        // Its effect is unknown.
+        ShimError::InvalidAnswer => Code::Aborted,
+        ShimError::Start(_) | ShimError::Socket(_) | ShimError::Failed { .. } => Code::Internal,
         ShimError::Stopping => Code::Unavailable,
     }
 }

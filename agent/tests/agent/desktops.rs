@@ -117,5 +117,5 @@ async fn brokers_and_operators_can_list_desktops() {
     // An older setuid program does not support this command and prints nothing.
     site.write("desktops", "");
     let status = broker.list_desktops(ask("s1", "alice")).await.unwrap_err();
-    assert_eq!(status.code(), Code::Internal, "{status}");
+    assert_eq!(status.code(), Code::Aborted, "{status}");
 }

@@ -163,7 +163,10 @@ async fn access_depends_on_the_role_in_the_certificate() {
     stop(&mut server);
     let config = server.site.agent("s1", &[]);
     (server.agent, server.mesh) = server.site.start_agent("s1", &config);
-    let draining = Readiness::Draining(Drain::new("disks"));
+    let draining = Readiness::Draining(Drain {
+        by: "b1".to_owned(),
+        ..Drain::new("disks")
+    });
     server.wait_for(|state| state.readiness == draining).await;
 }
 

@@ -1,15 +1,18 @@
 //! Client of an agent.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
+use broker::farm::agents::is_unconfirmed;
 use futures_util::future::join_all;
 use pki::{ChannelLimits, ConnectError, Expect, IdentityWatch, NodeName, Role};
 use proto::v1::agent_client::AgentClient;
 use proto::v1::{StatusRequest, StatusResponse};
 use runtime::printable;
-use tonic::Status;
+use tokio::time::timeout;
 use tonic::transport::Channel;
+use tonic::{Response, Status};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Agent {
@@ -71,4 +74,18 @@ pub(crate) fn explain(status: Status) -> anyhow::Error {
         Some(error) => runtime::chain_text(error),
         None => printable(status.message()),
     })
+}
+
+/// Waits for the answer to an order. Without one, the error says that the order may still take effect.
+pub(crate) async fn order<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T> {
+    let why = match timeout(limit, call).await {
+        Ok(Ok(answer)) => return Ok(answer.into_inner()),
+        Ok(Err(status)) if !is_unconfirmed(&status) => return Err(explain(status)),
+        Ok(Err(status)) => explain(status).to_string(),
+        Err(_elapsed) => format!("no answer within {limit:?}"),
+    };
+    bail!("the order was sent, but is not confirmed yet, and may still take effect ({why})")
 }

@@ -12,9 +12,9 @@ use runtime::Clock;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::agent::{Agent, explain, for_each};
+use crate::agent::{Agent, for_each, order};
 use crate::farm::Selection;
-use crate::output::{Answer, PROGRAM, summary};
+use crate::output::{AGENT_TIMEOUT, Answer, PROGRAM, summary};
 use crate::{report, when};
 
 #[derive(Clone, Debug, Args)]
@@ -75,9 +75,8 @@ pub(crate) async fn set(mut agent: Agent, drain: Option<Drain>) -> Result<Answer
     let is_drain = drain.is_some();
     let has_message = drain.as_ref().is_some_and(|it| !it.message.is_empty());
     let request = drain.map_or_else(SetDrainRequest::default, Into::into);
-    let answer = agent.client.set_drain(request).await.map_err(explain)?;
+    let answer = order(AGENT_TIMEOUT, agent.client.set_drain(request)).await?;
     let state = answer
-        .into_inner()
         .state
         .context("the answer of the agent contains no state")?;
     let NodeState { readiness, .. } = NodeState::try_from(state)?;

@@ -42,7 +42,7 @@ use serde_json::json;
 use farm::Selection;
 use members::{DEADLINE, MemberOptions, NODE_OR_SERVERS};
 use operate::Act;
-use output::{PROGRAM, ask_all, render};
+use output::{AGENT_TIMEOUT, PROGRAM, ask_all, render};
 use runtime::Clock;
 
 /// Inspect and control an X2Go farm.
@@ -299,7 +299,15 @@ impl Ctl {
             }
             Command::Desktops(options) => {
                 let agents = members.agents(identity, &options.servers).await?;
-                ask_all(json, agents, |agent| desktops::list(agent, options.clone())).await
+                ask_all(json, agents, async |agent| {
+                    let listing =
+                        tokio::time::timeout(AGENT_TIMEOUT, desktops::list(agent, options.clone()));
+                    listing
+                        .await
+                        .ok()
+                        .with_context(|| format!("no answer within {AGENT_TIMEOUT:?}"))?
+                })
+                .await
             }
             Command::Drain(options) => {
                 let new_drain = options.drain(now)?;

@@ -10,10 +10,10 @@ use proto::operator::SessionsRequest;
 use proto::v1::{ShowMessageRequest, ShowMessageResponse};
 use serde_json::json;
 
-use crate::agent::{Agent, explain};
+use crate::agent::{Agent, order};
 use crate::farm::Selection;
 use crate::members::MemberOptions;
-use crate::output::Answer;
+use crate::output::{AGENT_TIMEOUT, Answer};
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
@@ -65,13 +65,13 @@ pub(crate) async fn show(agent: Agent, options: Options) -> Result<Answer> {
             .user
             .map_or_else(String::new, |user| user.to_string()),
     };
-    let answer = client.show_message(request).await.map_err(explain)?;
-    let ShowMessageResponse { shown, failed } = answer.into_inner();
+    let ShowMessageResponse { shown, failed } =
+        order(AGENT_TIMEOUT, client.show_message(request)).await?;
     let plural = if shown == 1 { "" } else { "s" };
     let error = match failed {
         0 => None,
         _ => Some(format!(
-            "{node}: {failed} failed, see the log of the agent there"
+            "{node}: not confirmed in {failed}; the agent there tries again, and logs why"
         )),
     };
     Ok(Answer {

@@ -7,7 +7,8 @@ use proto::operator::Session;
 use proto::v1::{SuspendRequest, TerminateRequest};
 use serde_json::json;
 
-use crate::agent::{Agent, explain};
+use crate::agent::{Agent, order};
+use crate::members::DEADLINE;
 use crate::output::Answer;
 
 #[derive(Clone, Debug, Args)]
@@ -42,9 +43,9 @@ pub(crate) fn agent_of(found: &[Session], id: &str, identity: &IdentityWatch) ->
 pub(crate) async fn ask(mut agent: Agent, act: Act, target: &Target) -> Result<Answer> {
     let id = &target.session;
     // The requests below also need the user of the session.
-    let found = agent
-        .status()
-        .await?
+    let found = tokio::time::timeout(DEADLINE, agent.status())
+        .await
+        .with_context(|| format!("{} does not answer, so no order was sent", agent.node))??
         .sessions
         .into_iter()
         .find(|known| known.id == *id)
@@ -58,7 +59,7 @@ pub(crate) async fn ask(mut agent: Agent, act: Act, target: &Target) -> Result<A
                 session_id: found.id,
                 ..SuspendRequest::default()
             };
-            client.suspend(request).await.map_err(explain)?;
+            order(DEADLINE, client.suspend(request)).await?;
             "suspended"
         }
         Act::Terminate => {
@@ -70,7 +71,7 @@ pub(crate) async fn ask(mut agent: Agent, act: Act, target: &Target) -> Result<A
                 // Says that `proof` is that of an operator. Here, the certificate suffices.
                 by_operator: false,
             };
-            client.terminate(request).await.map_err(explain)?;
+            order(DEADLINE, client.terminate(request)).await?;
             "terminated"
         }
     };

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use broker::cli::terminal::print;
 use serde::Serialize;
 use serde_json::Value;
-use tokio::time::timeout;
 
 use crate::agent::{Agent, for_each};
 
@@ -35,22 +34,14 @@ pub(crate) fn render<T: Serialize + ?Sized>(
     }
 }
 
-/// Calls `ask` for all agents at once, and renders the answers. If an agent fails or does not answer in
-/// time, prints the answers of the others, and returns an error that names the servers that failed.
+/// Calls `ask` for all agents at once, and renders the answers. If an agent fails,
+/// prints the answers of the others, and returns an error that names the servers that failed.
 pub(crate) async fn ask_all<F: Future<Output = Result<Answer>>>(
     json: bool,
     agents: Vec<Agent>,
     ask: impl Fn(Agent) -> F,
 ) -> Result<String> {
-    let ask_in_time = |agent| {
-        let answer = timeout(AGENT_TIMEOUT, ask(agent));
-        async move {
-            answer
-                .await
-                .map_err(|_elapsed| anyhow!("no answer within {AGENT_TIMEOUT:?}"))?
-        }
-    };
-    let (answers, mut errors) = for_each(agents, ask_in_time).await;
+    let (answers, mut errors) = for_each(agents, ask).await;
     errors.extend(answers.iter().filter_map(|answer| answer.error.clone()));
     let text = render(json, &answers, |answers| {
         answers.iter().map(|answer| answer.text.as_str()).collect()
@@ -111,7 +102,7 @@ const MAX_ERRORS: usize = 5;
 
 /// Shorter than the timeout of a command, so that one server with a broken disk does not hide the
 /// answers of the others. Longer than a connection attempt, and than a message with a window.
-const AGENT_TIMEOUT: Duration = Duration::from_secs(12);
+pub(crate) const AGENT_TIMEOUT: Duration = Duration::from_secs(12);
 
 #[cfg(test)]
 mod tests {

@@ -35,6 +35,11 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         "sessions: {} running, {} suspended, {} started in the last 30 s, {} reserved\n",
         counts.active, counts.suspended, counts.recently_started, counts.reserved
     );
+    if let proto::Readiness::Draining(drain) = &readiness
+        && !drain.by.is_empty()
+    {
+        text += &format!("drained by: {}\n", drain.by);
+    }
     if let Some(at) = shutdown_at {
         text += &format!("shutdown: scheduled for {}\n", times::local_time(at));
     }

@@ -153,9 +153,15 @@ pub fn live_state(readiness: &Readiness) -> Server {
         Readiness::NotReady { reason } => (ServerState::NotReady, reason.as_str(), None),
         Readiness::Leaving => (ServerState::Leaving, "", None),
     };
+    let drain = match readiness {
+        Readiness::Draining(drain) => drain.clone(),
+        _ => proto::Drain::default(),
+    };
     Server {
         state: state.name().to_owned(),
         reason: reason.to_owned(),
+        drained_by: drain.by,
+        message: drain.message,
         deadline: deadline.map_or(0, |deadline| deadline.at),
         at_deadline: deadline.map_or_else(String::new, |deadline| deadline.action.to_string()),
         ..Server::default()

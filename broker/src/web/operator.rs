@@ -7,6 +7,7 @@
 mod commands;
 mod farm_map;
 mod login;
+mod orders;
 mod pages;
 mod private_path;
 mod session_list;
@@ -68,6 +69,7 @@ impl OperatorPage {
             sources,
             config,
             sessions: Sessions::default(),
+            orders: orders::Orders::default(),
             is_encrypted: tls.is_some(),
         };
         let site = Site {
@@ -303,6 +305,7 @@ async fn ask_about_drain(
     match page.server(&node) {
         Some(server) => render(&DrainPage {
             frame: page.frame(&operator),
+            drained_at: page.drained_at(&node),
             server,
         }),
         None => page.unknown_server(&operator, &node),

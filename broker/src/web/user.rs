@@ -31,7 +31,6 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use http::{HeaderMap, StatusCode, Uri, header};
-use proto::Text;
 
 use crate::config::FrontendConfig;
 use crate::frontend::https::failure;
@@ -134,11 +133,15 @@ async fn sessions(
     State(page): PageState,
     visitor: Visitor,
     Extension(client): Extension<ClientAddress>,
+    uri: Uri,
     headers: HeaderMap,
 ) -> Response {
     match page.user(&headers, client).await {
         Ok(user) if user.restricted.is_some() => page.locked_form(&visitor, &user, &Uri::default()),
-        Ok(user) => page.list(&visitor.language, &user, Text::default()),
+        Ok(user) => {
+            let problem = page.unconfirmed_order(&user, &uri).unwrap_or_default();
+            page.list(&visitor.language, &user, problem)
+        }
         Err(why) => page.without_login(&visitor, why, &Uri::default()),
     }
 }

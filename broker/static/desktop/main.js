@@ -235,6 +235,7 @@ async function endSession(place) {
   if (answer?.status === 403) return location.assign("./");
   // The session may have ended by itself.
   if (answer?.ok || answer?.status === 404) return connection.reopen();
+  if (!answer || answer.status === 504) return connection.end(tr("The server has not confirmed yet that the session has ended. Try again in a minute."), "retry");
   connection.end(tr("The session could not be ended. Try again, or ask your administrator."), "retry");
 }
 

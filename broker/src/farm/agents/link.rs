@@ -44,7 +44,28 @@ pub enum AskError {
     InvalidAnswer { node: NodeId, source: WireError },
 }
 
+/// Returns whether an order that has ended with this status may still take effect, or may have done so.
+pub fn is_unconfirmed(status: &Status) -> bool {
+    match status.code() {
+        Code::DeadlineExceeded | Code::Aborted => true,
+        Code::Unavailable | Code::Unknown | Code::Cancelled => {
+            pki::ConnectError::find_in(status).is_none()
+        }
+        _ => false,
+    }
+}
+
 impl AskError {
+    /// Returns whether the order may still take effect, or may have done so.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        match self {
+            Self::TimedOut { .. } | Self::InvalidAnswer { .. } => true,
+            Self::Unreachable { source: status, .. } | Self::Failed { status, .. } => {
+                is_unconfirmed(status)
+            }
+        }
+    }
+
     /// Returns whether the agent works, but does not act for this user.
     pub(crate) fn is_denial(&self) -> bool {
         matches!(self, Self::Failed { status, .. } if status.code() == Code::PermissionDenied)

@@ -1,5 +1,6 @@
 //! Orders of operators to the agents.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
@@ -11,14 +12,24 @@ use proto::v1::act_for_operator_request::Act;
 use proto::{AtDeadline, Deadline, Drain, NodeId, Permission, SessionId, Username};
 use tracing::info;
 
-use super::pages::DonePage;
+use super::orders::{Outcome, new_form_id};
+use super::pages::{DonePage, UnconfirmedPage};
 use super::sessions::Operator;
-use super::state::{Page, PageState};
+use super::state::{Page, PageState, no_session};
 use crate::farm::agents::AskError;
 use crate::farm::view::feed::FarmEvent;
 use crate::frontend::form::field;
-use crate::operator_service::text::OLD_AGENT;
+use crate::operator_service::text::{OLD_AGENT, details};
 use crate::web::common::render;
+
+/// What the path of a form asks of a server.
+#[derive(Debug)]
+enum Order {
+    Drain,
+    Undrain,
+    /// With its ID.
+    Session(String),
+}
 
 pub(super) async fn drain(
     State(page): PageState,
@@ -26,110 +37,66 @@ pub(super) async fn drain(
     Path(node): Path<String>,
     form: Bytes,
 ) -> Response {
-    match requested(&form, page.sources.farm.clock.since_epoch()) {
-        Some(drain) => match drain.with_message(&field(&form, "message")) {
-            Ok(drain) => page.set_drain(&operator, &node, Some(drain)).await,
-            Err(error) => {
-                let problem = format!("{node} was not changed: {error}.");
-                page.problem(&operator, StatusCode::BAD_REQUEST, problem)
-            }
-        },
-        None => {
-            let problem = "Choose a time at which the sessions are to be suspended or terminated.";
-            page.problem(&operator, StatusCode::BAD_REQUEST, problem.to_owned())
-        }
-    }
+    answer(page, operator, node, Order::Drain, form).await
 }
 
 pub(super) async fn undrain(
     State(page): PageState,
     Extension(operator): Extension<Operator>,
     Path(node): Path<String>,
+    form: Bytes,
 ) -> Response {
-    page.set_drain(&operator, &node, None).await
+    answer(page, operator, node, Order::Undrain, form).await
 }
 
-/// Suspends a session, or gives its user a message. Without such a field in the form, it ends the session.
 pub(super) async fn act(
     State(page): PageState,
     Extension(operator): Extension<Operator>,
     Path((node, id)): Path<(String, String)>,
     form: Bytes,
 ) -> Response {
-    let view = page.sources.farm.feed.view();
-    let found = page.session(&node, &id).and_then(|session| {
-        let node = NodeId::parse(&session.node).ok()?;
-        let user = Username::parse(&session.user).ok()?;
-        Some((view.link(&node)?, node, user))
-    });
-    let (Some((link, node, user)), Ok(session)) = (found, SessionId::parse(&id)) else {
-        return page.unknown_session(&operator, &id);
-    };
-    let by = &operator.user;
-    let proof = operator.proof.as_ref();
-    let done = |text| {
-        render(&DonePage {
-            frame: page.frame(&operator),
-            user: user.to_string(),
-            text,
-        })
-    };
-    let act = field(&form, "act");
-    let permission = match act.as_str() {
-        "message" => Permission::SendMessage,
-        "suspend" => Permission::to_suspend(session.kind(&user)),
-        _ => Permission::Terminate,
-    };
-    if !operator.role.allows(permission) {
-        return page.forbidden(&operator);
+    answer(page, operator, node, Order::Session(id), form).await
+}
+
+async fn answer(
+    page: Arc<Page>,
+    operator: Operator,
+    node: String,
+    order: Order,
+    form: Bytes,
+) -> Response {
+    // A script sends no ID, and means each request.
+    let unique = field(&form, "form").is_empty().then(new_form_id);
+    let request = format!("{} {node} {order:?} {form:?} {unique:?}", operator.user);
+    let work = Arc::clone(&page).carry_out(operator.clone(), node.clone(), order, form);
+    let outcome = page.orders.once(request.as_bytes(), work).await;
+    let frame = page.frame(&operator);
+    match outcome {
+        Outcome::Changed => {
+            Redirect::to(&format!("{}/server/{node}", operator.root)).into_response()
+        }
+        Outcome::Done { user, text } => render(&DonePage { frame, user, text }),
+        Outcome::Refused(status, problem) => page.problem(&operator, status, problem),
+        Outcome::Forbidden => page.forbidden(&operator),
+        Outcome::Unconfirmed(why) => (
+            StatusCode::ACCEPTED,
+            render(&UnconfirmedPage { frame, node, why }),
+        )
+            .into_response(),
     }
-    let (answer, failure) = match act.as_str() {
-        "" => {
-            let ended = link.terminate_by_operator(&user, &session, proof).await;
-            let ended = ended.inspect(
-                |()| info!(%by, %user, %session, %node, "an operator has ended a session"),
-            );
-            (
-                ended.map(|()| {
-                    Redirect::to(&format!("{}/server/{node}", operator.root)).into_response()
-                }),
-                "was not ended",
-            )
+}
+
+impl Outcome {
+    /// `claim` says what has not happened, and is made only if that is certain.
+    fn of_error(error: &AskError, claim: &str) -> Self {
+        if error.is_unconfirmed() {
+            return Self::Unconfirmed(text_of(error));
         }
-        "suspend" => {
-            let suspended = link.act_for_operator(&user, Act::Suspend(id), proof).await;
-            (
-                suspended.map(|_| done("The session is suspended.")),
-                "was not suspended",
-            )
-        }
-        "message" => {
-            let sent = link
-                .act_for_operator(&user, Act::Message(field(&form, "text")), proof)
-                .await;
-            (
-                sent.map(|n_shown| {
-                    done(if n_shown == 0 {
-                        STORED
-                    } else {
-                        "The desktop shows the message."
-                    })
-                }),
-                "got no message",
-            )
-        }
-        _ => {
-            return page.problem(
-                &operator,
-                StatusCode::BAD_REQUEST,
-                "There is no such order.".to_owned(),
-            );
-        }
-    };
-    answer.unwrap_or_else(|error| {
-        let problem = format!("The session of {user} {failure}: {}.", text_of(&error));
-        page.problem(&operator, StatusCode::BAD_GATEWAY, problem)
-    })
+        Self::Refused(
+            StatusCode::BAD_GATEWAY,
+            format!("{claim}: {}.", text_of(error)),
+        )
+    }
 }
 
 const STORED: &str =
@@ -165,35 +132,135 @@ fn requested(form: &[u8], now: Duration) -> Option<Drain> {
 }
 
 impl Page {
-    async fn set_drain(&self, operator: &Operator, node: &str, drain: Option<Drain>) -> Response {
+    async fn carry_out(
+        self: Arc<Self>,
+        operator: Operator,
+        node: String,
+        order: Order,
+        form: Bytes,
+    ) -> Outcome {
+        let invalid = |problem| Outcome::Refused(StatusCode::BAD_REQUEST, problem);
+        let drain = match order {
+            Order::Session(id) => return self.act(&operator, &node, id, &form).await,
+            Order::Undrain => None,
+            Order::Drain => {
+                let Some(drain) = requested(&form, self.sources.farm.clock.since_epoch()) else {
+                    return invalid(
+                        "Choose a time at which the sessions are to be suspended or terminated."
+                            .to_owned(),
+                    );
+                };
+                match drain.with_message(&field(&form, "message")) {
+                    Ok(drain) => Some(drain),
+                    Err(error) => return invalid(format!("{node} was not changed: {error}.")),
+                }
+            }
+        };
+        match self.change_since(&form, &node) {
+            Some(problem) => Outcome::Refused(StatusCode::CONFLICT, problem),
+            None => self.set_drain(&operator, &node, drain).await,
+        }
+    }
+
+    /// Describes how the drain of a server has changed since this form was shown.
+    fn change_since(&self, form: &[u8], node: &str) -> Option<String> {
+        let shown: u64 = field(form, "drained_at").parse().ok()?;
+        let server = self
+            .server(node)
+            .filter(|_| self.drained_at(node) != shown)?;
+        let details = details(&server, self.sources.farm.clock.since_epoch().as_secs());
+        let by = match server.drained_by.as_str() {
+            "" => "somebody",
+            by => by,
+        };
+        Some(format!(
+            "Your order was not carried out, because {by} has changed the drain of {node} meanwhile. It is now {}{details}.",
+            server.state
+        ))
+    }
+
+    async fn set_drain(&self, operator: &Operator, node: &str, drain: Option<Drain>) -> Outcome {
         let view = self.sources.farm.feed.view();
-        let down = || {
-            let problem = format!("{node} is down.");
-            self.problem(operator, StatusCode::NOT_FOUND, problem)
-        };
-        let Ok(id) = NodeId::parse(node) else {
-            return down();
-        };
-        let Some(link) = view.link(&id) else {
-            return down();
+        let Some(link) = NodeId::parse(node).ok().and_then(|id| view.link(&id)) else {
+            return Outcome::Refused(StatusCode::NOT_FOUND, format!("{node} is down."));
         };
         let starts = drain.is_some();
         match link.set_drain(drain, operator.proof.as_ref()).await {
             Ok(state) => {
-                info!(user = %operator.user, node = %id, drain = starts, "an operator changed a drain");
+                info!(user = %operator.user, %node, drain = starts, "an operator changed a drain");
                 // The next page shows it.
                 self.sources.farm.feed.report(FarmEvent::Answered {
-                    node: id,
+                    node: link.node().clone(),
                     state,
                     admitted: None,
                 });
-                Redirect::to(&format!("{}/server/{node}", operator.root)).into_response()
+                Outcome::Changed
             }
-            Err(error) => {
-                let problem = format!("{node} was not changed: {}.", text_of(&error));
-                self.problem(operator, StatusCode::BAD_GATEWAY, problem)
-            }
+            Err(error) => Outcome::of_error(&error, &format!("{node} was not changed")),
         }
+    }
+
+    /// Suspends a session, or gives its user a message. Without such a field in the form, it ends the session.
+    async fn act(&self, operator: &Operator, node: &str, id: String, form: &[u8]) -> Outcome {
+        let view = self.sources.farm.feed.view();
+        let found = self.session(node, &id).and_then(|session| {
+            let link = view.link(&NodeId::parse(&session.node).ok()?)?;
+            Some((link, Username::parse(&session.user).ok()?))
+        });
+        let (Some((link, user)), Ok(session)) = (found, SessionId::parse(&id)) else {
+            return Outcome::Refused(StatusCode::NOT_FOUND, no_session(&id));
+        };
+        let proof = operator.proof.as_ref();
+        let done = |text| Outcome::Done {
+            user: user.to_string(),
+            text,
+        };
+        let act = field(form, "act");
+        let permission = match act.as_str() {
+            "message" => Permission::SendMessage,
+            "suspend" => Permission::to_suspend(session.kind(&user)),
+            _ => Permission::Terminate,
+        };
+        if !operator.role.allows(permission) {
+            return Outcome::Forbidden;
+        }
+        let (answer, failure) = match act.as_str() {
+            "" => {
+                let ended = link.terminate_by_operator(&user, &session, proof).await;
+                if ended.is_ok() {
+                    info!(by = %operator.user, %user, %session, %node, "an operator has ended a session");
+                }
+                (ended.map(|()| Outcome::Changed), "was not ended")
+            }
+            "suspend" => {
+                let suspended = link.act_for_operator(&user, Act::Suspend(id), proof).await;
+                (
+                    suspended.map(|_| done("The session is suspended.")),
+                    "was not suspended",
+                )
+            }
+            "message" => {
+                let message = Act::Message(field(form, "text"));
+                let sent = link.act_for_operator(&user, message, proof).await;
+                let text = |n_shown| {
+                    if n_shown == 0 {
+                        STORED
+                    } else {
+                        "The desktop shows the message."
+                    }
+                };
+                (sent.map(text).map(done), "got no message")
+            }
+            _ => {
+                return Outcome::Refused(
+                    StatusCode::BAD_REQUEST,
+                    "There is no such order.".to_owned(),
+                );
+            }
+        };
+        answer.unwrap_or_else(|error| {
+            Outcome::of_error(&error, &format!("The session of {user} {failure}"))
+        })
     }
 }
 

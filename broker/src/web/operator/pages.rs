@@ -7,6 +7,7 @@ use proto::operator::{CheckLoginResponse, ProfileCapacity, Replica, Server, Sess
 use proto::{LoginClient, Permission, Problem, SessionId, StaffRole, Step, Username};
 
 use super::farm_map::{Choice, Condition, FarmMap, count, load};
+use super::orders::new_form_id;
 use crate::operator_service::events::Events;
 use crate::operator_service::text::{
     ago, client, details, each_host, hang, remaining, session_need, span, user_load,
@@ -128,6 +129,17 @@ impl CheckPage {
 pub(super) struct DrainPage {
     pub(super) frame: Frame,
     pub(super) server: Server,
+    /// Identifies the drain that the page shows; 0 for none.
+    pub(super) drained_at: u64,
+}
+
+/// An order that may still take effect.
+#[derive(Debug, Template)]
+#[template(path = "operator_page/unconfirmed.html")]
+pub(super) struct UnconfirmedPage {
+    pub(super) frame: Frame,
+    pub(super) node: String,
+    pub(super) why: String,
 }
 
 /// The result of an order about a session.

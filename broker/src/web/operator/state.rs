@@ -5,9 +5,10 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
-use proto::Problem;
 use proto::operator::{EventsRequest, Server, Session, SessionsRequest};
+use proto::{NodeId, Problem};
 
+use super::orders::Orders;
 use super::pages::{Frame, ProblemPage};
 use super::sessions::{Operator, Sessions};
 use crate::access::groups::GroupsHandle;
@@ -32,6 +33,7 @@ pub(super) struct Page {
     pub(super) sources: PageSources,
     pub(super) config: OperatorsConfig,
     pub(super) sessions: Sessions,
+    pub(super) orders: Orders,
     /// Whether the page is served with HTTPS.
     pub(super) is_encrypted: bool,
 }
@@ -42,6 +44,15 @@ impl Page {
     pub(super) fn server(&self, node: &str) -> Option<Server> {
         let servers = self.sources.farm.all_servers();
         servers.into_iter().find(|server| server.node == node)
+    }
+
+    /// Returns when a server was drained, or 0.
+    pub(super) fn drained_at(&self, node: &str) -> u64 {
+        let view = self.sources.farm.feed.view();
+        let server = NodeId::parse(node).ok().and_then(|node| view.node(&node));
+        server
+            .and_then(|server| server.state.drained_at)
+            .unwrap_or(0)
     }
 
     pub(super) fn sessions(&self, wanted: &SessionsRequest) -> Vec<Session> {
@@ -129,8 +140,7 @@ impl Page {
     }
 
     pub(super) fn unknown_session(&self, operator: &Operator, id: &str) -> Response {
-        let problem = format!("No session on a server that is up has the ID {id}.");
-        self.problem(operator, StatusCode::NOT_FOUND, problem)
+        self.problem(operator, StatusCode::NOT_FOUND, no_session(id))
     }
 
     pub(super) fn problem(
@@ -142,6 +152,10 @@ impl Page {
         let frame = self.frame(operator);
         (status, render(&ProblemPage { frame, problem })).into_response()
     }
+}
+
+pub(super) fn no_session(id: &str) -> String {
+    format!("No session on a server that is up has the ID {id}.")
 }
 
 /// Events on a page, at first and after a click on "Earlier".

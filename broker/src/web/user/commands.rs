@@ -5,8 +5,10 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode, Uri};
+use http::{HeaderMap, StatusCode, Uri, header};
 use proto::notice::Cause;
 use proto::{NodeId, SessionState, Text, Username, text};
 use runtime::LogLimit;
@@ -77,6 +79,17 @@ pub(super) async fn command(
             let form = page.locked_form(&visitor, &user, &Uri::default());
             (error.answer().0, form).into_response()
         }
+        // A reload must not repeat the order. Scripts would take the list for a confirmation.
+        Err(error) if error.is_unconfirmed() && wants_page(&headers) => {
+            let action = if command.action == "end" {
+                "end"
+            } else {
+                "suspend"
+            };
+            // An ID may have characters that a query can't have.
+            let session = URL_SAFE_NO_PAD.encode(&command.session);
+            Redirect::to(&format!("./?{action}={session}")).into_response()
+        }
         Err(error) => {
             let (status, problem) = error.answer();
             (status, page.list(&visitor.language, &user, problem)).into_response()
@@ -84,7 +97,26 @@ pub(super) async fn command(
     }
 }
 
+fn wants_page(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(header::ACCEPT);
+    accepted.is_some_and(|types| types.as_bytes().starts_with(b"text/html"))
+}
+
 impl UserPage {
+    /// Returns the text for an order in the query of the list, for as long as it has had no effect.
+    pub(super) fn unconfirmed_order(&self, user: &User, uri: &Uri) -> Option<Text> {
+        let query = uri.query()?.as_bytes();
+        let is_open = |own: &OwnSession| {
+            let is_named =
+                |action| field(query, action) == URL_SAFE_NO_PAD.encode(own.session.id.as_str());
+            is_named("end") || (is_named("suspend") && own.session.state == SessionState::Running)
+        };
+        own_sessions(&self.feed.view(), user)
+            .iter()
+            .any(is_open)
+            .then(unconfirmed)
+    }
+
     /// Asks the agent of the session, and returns when the page shows the result.
     async fn carry_out(&self, command: &SessionCommand, user: &User) -> Result<(), CommandError> {
         let view = self.feed.view();
@@ -164,6 +196,17 @@ impl UserPage {
                 self.feed.history().login(account, server, event);
                 record.with(Field::Answer, "granted")
             }
+            Err(error) if error.is_unconfirmed() => {
+                let why = runtime::chain_text(error);
+                info!(user = %account, %client, %session, node = %server, action, why, "a user's order is not confirmed yet");
+                let event = format!(
+                    "asked to {action} a session on {server} in a browser; that was not confirmed"
+                );
+                self.feed.history().login(account, server, event);
+                record
+                    .with(Field::Answer, "not confirmed")
+                    .with(Field::Why, why)
+            }
             Err(error) => {
                 let why = runtime::chain_text(error);
                 if FAILURES.record(account.clone()).is_some() {
@@ -184,7 +227,17 @@ impl UserPage {
     }
 }
 
+fn unconfirmed() -> Text {
+    text!(
+        "The server has not confirmed that yet. It may still happen; load this page again in a minute."
+    )
+}
+
 impl CommandError {
+    fn is_unconfirmed(&self) -> bool {
+        matches!(self, Self::Agent(error) if error.is_unconfirmed())
+    }
+
     /// Returns the status and the text for the user.
     fn answer(&self) -> (StatusCode, Text) {
         match self {
@@ -198,6 +251,7 @@ impl CommandError {
                 StatusCode::BAD_GATEWAY,
                 text!("The server of this session does not answer. Try again later."),
             ),
+            Self::Agent(_) if self.is_unconfirmed() => (StatusCode::GATEWAY_TIMEOUT, unconfirmed()),
             Self::Agent(_) => (
                 StatusCode::BAD_GATEWAY,
                 text!("That did not work. Try again, or ask your administrator."),

@@ -173,7 +173,7 @@ fn farm_page_names_servers_that_are_not_ready() {
             "s5 draining &#34;new disks&#34;, suspends in 2 hours (2026-11-28 19:01 UTC) 4 1 11 % 24 %",
             "broker2 ready 20 d 0.5.0",
             "desktop 1.4 GB, 0.14 cores 142 96 more cad 15.8 GB, 1.58 cores 29 no more",
-            "alice on s4, which has a suspended session 12 seconds ago broker1",
+            "alice on s4, which has a suspended session Sat 2026-11-28 16:59 UTC broker1",
         ],
     );
     let mut servers = farm();
@@ -378,6 +378,7 @@ fn bar_shows_which_of_several_overloaded_servers_has_room() {
 #[test]
 fn drain_is_ended_where_there_is_one() {
     let page = |idx: usize| DrainPage {
+        drained_at: 0,
         frame: frame(),
         server: farm().remove(idx),
     };
