@@ -36,7 +36,7 @@ use audit::Decision;
 use client_event::log_client_event;
 pub(crate) use farm_service::FarmService;
 use list_profiles::list_profiles;
-use login::{Gate, log_in};
+use login::{Denial, Gate, log_in};
 pub use open_servers::OpenServers;
 pub use pages::{Desktop, NoDesktop, PageGate, PageLogin};
 pub use reply::{Answer, Reply};
@@ -113,7 +113,7 @@ impl Broker {
         );
         let reply = self.process(backend, request, source, &mut decision).await;
         decision.end(&reply);
-        reply
+        reply.map_err(|denial| denial.why())
     }
 
     fn gate<'a>(&'a self, backend: &'a Backend, client: ClientAddress) -> Gate<'a> {
@@ -135,7 +135,7 @@ impl Broker {
         request: &Request,
         source: Source,
         decision: &mut Decision,
-    ) -> Result<Reply<'a>, WhyDenied> {
+    ) -> Result<Reply<'a>, Denial> {
         let Self {
             authenticator,
             services,
@@ -172,7 +172,8 @@ impl Broker {
                         &request.new_password,
                         &mut login.granted,
                     )
-                    .await?;
+                    .await
+                    .map_err(Denial::Credentials)?;
                 match why_kept {
                     None => Answer::PasswordChanged,
                     Some(why) => Answer::PasswordKept(why),

@@ -44,10 +44,22 @@ pub struct Scripts {
     running: TaskTracker,
 }
 
-/// A script rejected the request, or failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("refused by a script")]
-pub struct Refused;
+/// A script rejected the request, or failed. The reason is for operators.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("refused by a script: {script}: {why}")]
+pub struct Refused {
+    script: String,
+    why: String,
+}
+
+impl Refused {
+    fn new(script: &str, why: &str) -> Self {
+        Self {
+            script: script.to_owned(),
+            why: runtime::printable(&String::from_iter(why.chars().take(MAX_REASON_CHARS))),
+        }
+    }
+}
 
 impl ScriptsConfig {
     /// Returns the scripts of a stage.
@@ -78,13 +90,13 @@ impl Scripts {
                 .map_err(|error| {
                     let error = runtime::chain_text(&error);
                     warn!(script, %stage, error, "a script failed; the request is rejected");
-                    Refused
+                    Refused::new(script, &error)
                 })?;
             if let Some(why) = values.reason() {
                 let why: String = why.chars().take(MAX_REASON_CHARS).collect();
                 let user = typed_names::loggable(&facts.user);
                 info!(script, %stage, %user, why, "a script rejected a request");
-                return Err(Refused);
+                return Err(Refused::new(script, &why));
             }
             if values.refuse.is_some() {
                 warn!(

@@ -48,7 +48,7 @@ see("enrol the user")
 find("s3cret")
 see("None.", "keep-history = 7d")
 find("carol")
-see("account step refuses")
+see("the account has expired", " UTC")
 browser.click("Check whether a login would work")
 see("would stop on broker2", picture="brokers")
 

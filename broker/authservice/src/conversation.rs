@@ -142,11 +142,13 @@ pub fn answer(options: &PamOptions) -> io::Result<()> {
         needs_answer.then(receive)?.ok()
     };
     let mut answer = pam::ask(options, &question, &prompter);
-    let was_right = answer.refusal == PamRefusal::AccountStep
-        || matches!(
-            answer.verdict,
-            PamVerdict::Granted | PamVerdict::Changed | PamVerdict::PasswordExpired
-        );
+    let was_right = matches!(
+        answer.refusal,
+        PamRefusal::AccountStep | PamRefusal::AccountExpired
+    ) || matches!(
+        answer.verdict,
+        PamVerdict::Granted | PamVerdict::Changed | PamVerdict::PasswordExpired
+    );
     answer.is_user = has_account || (has_password && was_right);
     send(&answer)
 }

@@ -270,6 +270,10 @@ fn converse(
             Ok(change(&mut transaction, &question.user).into())
         }
         (Err(error), _) if verdict(error) == PamVerdict::Refused => {
+            // A locked password would not have been right.
+            if error == ErrorCode::AccountExpired || shadow::is_closed(&question.user) {
+                return Ok(PamRefusal::AccountExpired.into());
+            }
             Ok(PamRefusal::AccountStep.into())
         }
         (Err(error), _) => Err(error),

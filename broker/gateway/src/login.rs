@@ -231,7 +231,7 @@ impl Logins {
         };
         let request = Request::log_in("xpra", credentials);
         let rewritten = scripted.before_auth(&request).await;
-        let request = rewritten.map_err(refusal_of_login)?.unwrap_or(request);
+        let request = rewritten.or(Err(Refusal::Script))?.unwrap_or(request);
         let found = match BrokerUser::parse(&request.credentials.user) {
             Err(_invalid) => Err(Refusal::Password),
             Ok(user) if this_host::is_served(&self.config) => {
@@ -241,7 +241,7 @@ impl Logins {
         };
         let accepted = scripted.after_auth(&request, found.is_ok()).await;
         let found = found?;
-        accepted.map_err(refusal_of_login)?;
+        accepted.or(Err(Refusal::Script))?;
         Ok((request.credentials.user, found))
     }
 
@@ -365,7 +365,6 @@ pub(crate) fn with_result(record: Record, refusal: Option<&Refusal>) -> Record {
 fn refusal_of_login(why: WhyDenied) -> Refusal {
     match why {
         _ if why.is_of_password() => Refusal::Password,
-        WhyDenied::Script => Refusal::Script,
         _ => Refusal::Unavailable,
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct Report {
     /// As sent.
     user: String,
     client: ClientAddress,
+    /// The operator page reports its logins itself, once it has checked the role.
+    shows_login: bool,
 }
 
 impl Report {
@@ -47,12 +49,13 @@ impl Report {
                 .with(Field::Mechanism, config.mechanism.as_str()),
             user: credentials.user.clone(),
             client,
+            shows_login: client_kind.is_some(),
         }
     }
 
     pub(super) fn granted(self, by: CheckedBy) {
         typed_names::confirm(&self.user);
-        let is_login = matches!(by, CheckedBy::Password | CheckedBy::Kernel);
+        let is_login = self.shows_login && matches!(by, CheckedBy::Password | CheckedBy::Kernel);
         let record = self
             .record
             .shown_as(is_login.then_some(Access::LoggedIn))

@@ -147,6 +147,7 @@ fn unless_refused(
         PamVerdict::Refused => Err(match answer.refusal {
             PamRefusal::Unspecified => WhyDenied::Password,
             PamRefusal::AccountStep | PamRefusal::AccountClosed => WhyDenied::AccountStep,
+            PamRefusal::AccountExpired => WhyDenied::AccountExpired,
             PamRefusal::DirectoryDown => WhyDenied::DirectoryDown,
             PamRefusal::NotEnrolled => WhyDenied::NotEnrolled,
             PamRefusal::Unanswered => WhyDenied::Unanswered,

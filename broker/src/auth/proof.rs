@@ -116,7 +116,11 @@ pub enum WhyDenied {
     /// The password is wrong, or the account may not be used.
     #[error("user or password is wrong, or the account is closed")]
     Password,
-    /// Clients must not learn this or the next two causes: all count as [`Self::Password`].
+    /// Clients must not learn this or the next three causes: all count as [`Self::Password`].
+    #[error(
+        "the password is right, but PAM's account step refuses the user: the account has expired"
+    )]
+    AccountExpired,
     #[error("the password is right, but PAM's account step refuses the user")]
     AccountStep,
     #[error("the directory is down, or user or password is wrong")]
@@ -136,6 +140,8 @@ pub enum WhyDenied {
     /// The ACLs leave the user no profile at this address.
     #[error("no session profile is open to the user")]
     NoProfile,
+    #[error("the user is in no group for operators or the help desk")]
+    NoRole,
     /// The password is right, but has expired.
     #[error("the password has expired")]
     Expired,
@@ -159,6 +165,7 @@ impl WhyDenied {
         matches!(
             self,
             Self::Password
+                | Self::AccountExpired
                 | Self::AccountStep
                 | Self::DirectoryDown
                 | Self::NotEnrolled

@@ -3,6 +3,7 @@
 use proto::LoginClient;
 use tokio::time::Instant;
 
+use super::login::Denial;
 use super::reply::{Answer, Reply};
 use super::request::{Request, Task};
 use crate::auth::WhyDenied;
@@ -75,7 +76,7 @@ impl Decision {
     }
 
     /// Writes the record of the decision.
-    pub(crate) fn end(mut self, decided: &Result<Reply<'_>, WhyDenied>) {
+    pub(super) fn end(mut self, decided: &Result<Reply<'_>, Denial>) {
         let Some(record) = self.record.take() else {
             return;
         };
@@ -90,7 +91,7 @@ impl Decision {
         };
         self.metrics.add(self.task, outcome, self.begun.elapsed());
         let record = match decided {
-            Err(why) => record.denied(*why),
+            Err(denial) => denial.add_to(record),
             Ok(reply) => {
                 let account = reply.who.account().map(ToString::to_string);
                 with_answer(record.with(Field::Account, account), &reply.answer)

@@ -79,6 +79,7 @@ impl Farm for FarmService {
             access: refusal.map_or(Access::LoggedIn, |why| {
                 Access::Refused(proto::reason_line(&why))
             }),
+            n_repeated: 0,
         });
         Ok(Response::new(v1::ReportAttemptResponse {}))
     }

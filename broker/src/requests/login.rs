@@ -10,6 +10,9 @@ use super::scripted::Scripted;
 use super::shared_account::is_shared_account;
 use crate::auth::{Authenticator, Granted, Source, Terms, WhyDenied};
 use crate::live_config::Backend;
+use crate::scripts::Refused;
+use crate::telemetry::audit::Record;
+use crate::telemetry::history::Access;
 
 /// The outcome of a successful authentication.
 pub(super) struct Login {
@@ -20,6 +23,42 @@ pub(super) struct Login {
     pub(super) is_shared: bool,
     /// Whether this host has the account, so that its name is spelled as on the X2Go servers.
     pub(super) has_account: bool,
+}
+
+/// Why a request has not passed the gate.
+#[derive(Debug)]
+pub(super) enum Denial {
+    /// The authentication has failed, and has put that into the history.
+    Credentials(WhyDenied),
+    /// The user may not have this account, or do this task.
+    Rule(WhyDenied),
+    Script(Refused),
+}
+
+impl From<WhyDenied> for Denial {
+    fn from(why: WhyDenied) -> Self {
+        Self::Rule(why)
+    }
+}
+
+impl Denial {
+    pub(super) fn why(&self) -> WhyDenied {
+        match self {
+            Self::Credentials(why) | Self::Rule(why) => *why,
+            Self::Script(_) => WhyDenied::Script,
+        }
+    }
+
+    /// Only the history gets a script's reason, which may quote a typed name.
+    pub(super) fn add_to(&self, record: Record) -> Record {
+        match self {
+            Self::Credentials(why) => record.denied(*why).shown_as(None),
+            Self::Rule(why) => record.denied(*why),
+            Self::Script(refused) => record
+                .denied(WhyDenied::Script)
+                .shown_as(Some(Access::Refused(refused.to_string()))),
+        }
+    }
 }
 
 /// What a login needs of its broker.
@@ -38,20 +77,24 @@ pub(super) async fn log_in(
     request: &mut Cow<'_, Request>,
     source: Source,
     terms: Terms,
-) -> Result<Login, WhyDenied> {
+) -> Result<Login, Denial> {
     let Gate {
         authenticator,
         directory,
         scripted,
     } = gate;
-    if let Some(rewritten) = scripted.before_auth(request).await? {
+    if let Some(rewritten) = scripted
+        .before_auth(request)
+        .await
+        .map_err(Denial::Script)?
+    {
         *request = Cow::Owned(rewritten);
     }
     let authenticated =
         authenticate(authenticator, directory, backend, request, source, terms).await;
     let chosen = scripted.after_auth(request, authenticated.is_ok()).await;
     let (mut granted, is_shared) = authenticated?;
-    let profile = chosen?;
+    let profile = chosen.map_err(Denial::Script)?;
     let spelled = match granted.who.account() {
         Some(account) => directory.spelling_of(account).await,
         None => None,
@@ -79,7 +122,7 @@ async fn authenticate(
     request: &Request,
     source: Source,
     terms: Terms,
-) -> Result<(Granted, bool), WhyDenied> {
+) -> Result<(Granted, bool), Denial> {
     let sent = &request.credentials;
     // These compare names as texts, without lookups.
     let as_texts = &backend.accounts.logins;
@@ -92,7 +135,8 @@ async fn authenticate(
     }
     let mut granted = authenticator
         .authenticate(&backend.auth, as_texts, &credentials, source, terms)
-        .await?;
+        .await
+        .map_err(Denial::Credentials)?;
     let rules = directory
         .login_rules(backend, &sent.user, &sent.login)
         .await;

@@ -9,7 +9,7 @@ use proto::v1::{LoginProof, SignOnAnswer, SignOnCallback};
 use proto::{BrokerUser, NodeId, PublicKey, Secret, SessionRecord, Text, Username, text};
 use tracing::{info, warn};
 
-use super::login::log_in;
+use super::login::{Denial, log_in};
 use super::open_servers::OpenServers;
 use super::request::{Request, Task};
 use super::selected::{GivenKey, SelectedAgent};
@@ -255,7 +255,15 @@ impl PageGate {
         };
         let mut request = Cow::Owned(Request::log_in(task_word, credentials));
         let gate = self.broker.gate(&backend, client);
-        let login = log_in(gate, &backend, &mut request, client.into(), terms).await?;
+        let login = log_in(gate, &backend, &mut request, client.into(), terms).await;
+        let login = login.map_err(|denial| {
+            // The authentication has a record of its own.
+            if matches!(denial, Denial::Script(_)) {
+                let record = self.record(client).of_user(&request.credentials);
+                self.audit(denial.add_to(record.with(Field::Task, task_word)));
+            }
+            denial.why()
+        })?;
         let user = login.granted.who.user().ok_or(WhyDenied::User)?.clone();
         let servers = self
             .broker

@@ -2,7 +2,6 @@
 
 use super::request::Request;
 use super::selected::{NewSession, Selected};
-use crate::auth::WhyDenied;
 use crate::net::ClientAddress;
 use crate::profiles::SessionProfile;
 use crate::scripts::{Facts, Refused, Scripts, ScriptsConfig, Stage};
@@ -18,14 +17,11 @@ pub struct Scripted<'a> {
 impl Scripted<'_> {
     /// Runs the scripts before authentication. Returns the changed request, or `None` if there are
     /// no scripts.
-    pub async fn before_auth(&self, request: &Request) -> Result<Option<Request>, WhyDenied> {
+    pub async fn before_auth(&self, request: &Request) -> Result<Option<Request>, Refused> {
         let Some(mut facts) = self.facts(Stage::PreAuth, request) else {
             return Ok(None);
         };
-        self.scripts
-            .run(self.config, &mut facts)
-            .await
-            .or(Err(WhyDenied::Script))?;
+        self.scripts.run(self.config, &mut facts).await?;
         let mut request = request.clone();
         request.credentials.user = facts.user;
         request.credentials.login = facts.login;
@@ -39,15 +35,12 @@ impl Scripted<'_> {
         &self,
         request: &Request,
         authenticated: bool,
-    ) -> Result<Option<String>, WhyDenied> {
+    ) -> Result<Option<String>, Refused> {
         let Some(mut facts) = self.facts(Stage::PostAuth, request) else {
             return Ok(None);
         };
         facts.authenticated = Some(authenticated);
-        self.scripts
-            .run(self.config, &mut facts)
-            .await
-            .or(Err(WhyDenied::Script))?;
+        self.scripts.run(self.config, &mut facts).await?;
         Ok(Some(facts.profile))
     }
 

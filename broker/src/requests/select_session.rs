@@ -118,11 +118,20 @@ pub(super) async fn select_session(
         }
     };
 
-    let Ok(mut selected) = scripted.selected(request, profile, selected).await else {
-        return Answer::NoServer {
-            sshport: profile.sshport,
-            is_limit: false,
-        };
+    let mut selected = match scripted.selected(request, profile, selected).await {
+        Ok(selected) => selected,
+        Err(refused) => {
+            if let Some(user) = user {
+                services
+                    .feed
+                    .history()
+                    .refused(user, format!("got no server: {refused}"));
+            }
+            return Answer::NoServer {
+                sshport: profile.sshport,
+                is_limit: false,
+            };
+        }
     };
     let key = give_key(
         services,

@@ -72,7 +72,7 @@ async fn rejecting_failing_and_invalid_scripts_reject_the_request() {
     for text in bad_scripts {
         let (_dir, config) = script_dir(text);
         let mut asked = facts();
-        assert_eq!(run(&config, &mut asked).await, Err(Refused), "{text}");
+        assert!(run(&config, &mut asked).await.is_err(), "{text}");
         assert_eq!(asked, facts(), "{text}");
     }
 }
@@ -88,7 +88,7 @@ async fn hanging_script_is_killed_with_its_children() {
     // On a busy machine, the script may be killed before it has started the other program.
     while !written.exists() {
         config.deadline *= 2;
-        assert_eq!(run(&config, &mut facts()).await, Err(Refused));
+        assert!(run(&config, &mut facts()).await.is_err());
     }
     let pid = std::fs::read_to_string(written).unwrap();
     let process = format!("/proc/{}", pid.trim());
@@ -158,7 +158,7 @@ async fn group_writable_script_is_not_run() {
     run(&config, &mut facts()).await.unwrap();
     let script = dir.path().join("check");
     std::fs::set_permissions(script, PermissionsExt::from_mode(0o775)).unwrap();
-    assert_eq!(run(&config, &mut facts()).await, Err(Refused));
+    assert!(run(&config, &mut facts()).await.is_err());
 }
 
 #[test]

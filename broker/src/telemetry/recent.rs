@@ -40,7 +40,7 @@ pub(crate) struct Entry<T> {
 
 /// What the name service says about the user of an entry. No request waits for that: its duration would tell whether the
 /// account exists.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 enum Account {
     Unresolved,
     /// Such an entry is never stored.
@@ -152,8 +152,8 @@ impl<T: Item> Recent<T> {
         });
     }
 
-    /// Frees a tenth, so that this is rare. The oldest entries go first, but those of noisy sources and then those of
-    /// names without an account before all others.
+    /// Frees a tenth, so that this is rare. The oldest entries go first, but those of noisy sources, and then those of
+    /// names that were not found or not looked up, before all others.
     fn make_room(&mut self) {
         let mut excess = self.size.saturating_sub(self.max_size / 10 * 9);
         let share = self.max_size / MAX_SOURCES;
@@ -178,12 +178,14 @@ impl<T: Item> Recent<T> {
                 false
             });
         }
-        // Without passwords, anybody can invent names.
-        self.retain(|entry| {
-            let goes = excess > 0 && matches!(entry.account, Account::Missing);
-            excess = excess.saturating_sub(if goes { entry.size() } else { 0 });
-            !goes
-        });
+        // Without passwords, anybody can invent names, and faster than they are looked up.
+        for rank in [Account::Missing, Account::Unresolved] {
+            self.retain(|entry| {
+                let goes = excess > 0 && entry.account == rank;
+                excess = excess.saturating_sub(if goes { entry.size() } else { 0 });
+                !goes
+            });
+        }
         while excess > 0
             && let Some(oldest) = self.entries.pop_front()
         {

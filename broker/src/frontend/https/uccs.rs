@@ -100,6 +100,7 @@ impl Frontend {
         // Only the password tells for certain. The time must not tell why PAM has refused.
         if let Err(
             WhyDenied::Password
+            | WhyDenied::AccountExpired
             | WhyDenied::AccountStep
             | WhyDenied::DirectoryDown
             | WhyDenied::NotEnrolled

@@ -97,6 +97,7 @@ impl Record {
                 .iter()
                 .any(|(key, _)| *key == Field::UnknownAddress.key()),
             client_kind: self.client_kind,
+            n_repeated: 0,
         })
     }
 

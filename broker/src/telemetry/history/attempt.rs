@@ -29,6 +29,24 @@ pub(crate) struct Attempt {
     /// None for the operator page.
     pub(crate) client_kind: Option<LoginClient>,
     pub(crate) access: Access,
+    /// How many earlier refusals it stands for, too.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) n_repeated: u32,
+}
+
+impl Attempt {
+    pub(super) fn repeats(&self, earlier: &Self) -> bool {
+        self.user == earlier.user
+            && self.client == earlier.client
+            && self.is_behind == earlier.is_behind
+            && self.client_kind == earlier.client_kind
+            && self.access == earlier.access
+    }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "for serde")]
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl Item for Attempt {

@@ -8,30 +8,32 @@ use crate::net::ClientAddress;
 use crate::telemetry::recent::{Entry, Recent, Stored, ranked_by_site};
 
 impl Lists {
-    pub(super) fn add_attempt(&mut self, attempt: Attempt, time: u64) {
+    pub(super) fn add_attempt(&mut self, mut attempt: Attempt, time: u64) {
         // It has no account, so nobody could ask for it.
-        if !attempt.user.is_empty() {
-            self.list_for(&attempt, time).push(attempt, time);
+        if attempt.user.is_empty() {
+            return;
         }
+        let list = self.list_for(&attempt);
+        // A client sends several requests for one login, but only one for each refusal.
+        if let Some(n_repeated) = take_repeated(list, &attempt, time)
+            && attempt.access != Access::LoggedIn
+        {
+            attempt.n_repeated = n_repeated.saturating_add(1);
+        }
+        list.push(attempt, time);
     }
 
     pub(super) fn add_stored_attempt(&mut self, stored: Stored<Attempt>) {
-        self.list_for(&stored.item, stored.time).push_stored(stored);
+        let list = self.list_for(&stored.item);
+        take_repeated(list, &stored.item, stored.time);
+        list.push_stored(stored);
     }
 
-    /// Also removes the entry that this attempt repeats: a client sends several requests for one login.
-    fn list_for(&mut self, attempt: &Attempt, time: u64) -> &mut Recent<Attempt> {
-        let list = match attempt.access {
+    fn list_for(&mut self, attempt: &Attempt) -> &mut Recent<Attempt> {
+        match attempt.access {
             Access::LoggedIn => &mut self.logins,
             _ => &mut self.refusals,
-        };
-        let recent = list.iter().enumerate().rev().take(MAX_COMPARED);
-        let mut recent =
-            recent.take_while(|(_, entry)| time.saturating_sub(entry.time) < REPETITION_MS);
-        if let Some((index, _)) = recent.find(|(_, entry)| entry.item == *attempt) {
-            list.remove(index);
         }
-        list
     }
 
     /// Returns the last ones of each kind. A name that has neither an account nor a login has none: it is often a password.
@@ -71,6 +73,17 @@ impl Lists {
     }
 }
 
+/// Removes the entry that this attempt repeats, and returns how many that has repeated.
+fn take_repeated(list: &mut Recent<Attempt>, attempt: &Attempt, time: u64) -> Option<u32> {
+    let recent = list.iter().enumerate().rev().take(MAX_COMPARED);
+    let mut recent =
+        recent.take_while(|(_, entry)| time.saturating_sub(entry.time) < REPETITION_MS);
+    let (index, entry) = recent.find(|(_, entry)| attempt.repeats(&entry.item))?;
+    let n_repeated = entry.item.n_repeated;
+    list.remove(index);
+    Some(n_repeated)
+}
+
 impl Attempt {
     fn event(&self, time: u64) -> Event {
         let Self {
@@ -79,6 +92,7 @@ impl Attempt {
             is_behind,
             client_kind,
             access,
+            n_repeated,
         } = self;
         let (address, client) = if *is_behind {
             (
@@ -90,7 +104,12 @@ impl Attempt {
         };
         let with = match client_kind {
             Some(LoginClient::Xpra) => " with xpra",
-            _ => "",
+            None => " at the operator page",
+            Some(_) => "",
+        };
+        let times = match n_repeated {
+            0 => String::new(),
+            _ => format!(" {} times", n_repeated.saturating_add(1)),
         };
         let kind = if *access == Access::LoggedIn {
             EventKind::Login
@@ -101,9 +120,9 @@ impl Attempt {
             user: user.clone(),
             text: match access {
                 Access::LoggedIn => format!("logged in from {client}{with}"),
-                Access::Refused(why) => format!("was refused from {client}{with}: {why}"),
+                Access::Refused(why) => format!("was refused{times} from {client}{with}: {why}"),
                 Access::RefusedAfterSignOn(why) => {
-                    format!("was refused from {client} after single sign-on: {why}")
+                    format!("was refused{times} from {client} after single sign-on: {why}")
                 }
             },
             client: address.or_unspecified().to_string(),
@@ -125,7 +144,7 @@ const REPETITION_MS: u64 = 60_000;
 
 #[cfg(test)]
 mod tests {
-    use super::{Access, Attempt, Lists, REPETITION_MS};
+    use super::{Access, Attempt, Lists, LoginClient, REPETITION_MS};
 
     const FLOOD: usize = 30_000;
 
@@ -134,8 +153,9 @@ mod tests {
             user: user.to_owned(),
             client: client.parse().unwrap(),
             is_behind: false,
-            client_kind: None,
+            client_kind: Some(LoginClient::Ssh),
             access: Access::Refused("wrong".to_owned()),
+            n_repeated: 0,
         }
     }
 
@@ -158,7 +178,10 @@ mod tests {
                 .into_iter()
                 .map(|event| event.text),
         );
-        assert_eq!(texts, ["logged in from ::1", "was refused from ::1: wrong"]);
+        assert_eq!(
+            texts,
+            ["logged in from ::1", "was refused 3 times from ::1: wrong"]
+        );
         assert_eq!(
             [None, Some("u9")].map(|account| all.attempts_of("u9", account, 20).len()),
             [0, 1]
@@ -189,6 +212,19 @@ mod tests {
             .pop()
             .unwrap();
         assert_eq!([last.user, last.client], ["a.meier@corp", "192.0.2.1"]);
+    }
+
+    #[test]
+    fn refusal_of_an_account_outlasts_a_flood_of_names_from_many_sites() {
+        let mut all = Lists::default();
+        all.add_attempt(refusal("anna", "192.0.2.1"), 0);
+        let anna = "anna".to_owned();
+        all.refusals.resolve(&[(anna.clone(), Some(anna))].into());
+        for number in 0..FLOOD {
+            let client = format!("2001:{number:x}::1");
+            all.add_attempt(refusal(&format!("u{number}"), &client), 1);
+        }
+        assert_eq!(all.attempts_of("anna", Some("anna"), 20).len(), 1);
     }
 
     #[test]

@@ -43,9 +43,7 @@ impl History {
         let (refused, admitted) = {
             let lists = locked(&self.lists);
             let mut admitted = lists.logins.unresolved(MAX_NAMES);
-            if !self.max_age.is_zero() {
-                admitted.extend(lists.events.unresolved(MAX_NAMES));
-            }
+            admitted.extend(lists.events.unresolved(MAX_NAMES));
             (lists.refusals.unresolved(MAX_REFUSED_NAMES), admitted)
         };
         let look_up = async |names: Vec<String>| {

@@ -18,6 +18,8 @@ use crate::auth::{Credentials, Terms, WhyDenied};
 use crate::config::{Branding, LoginMethods};
 use crate::net::ClientAddress;
 use crate::requests::PageLogin;
+use crate::telemetry::audit::{Field, Record};
+use crate::telemetry::history::Access;
 use crate::web::common::{
     Language, LoginPage, cookie_value, credentials_of, is_encrypted, login_socket, render,
     unchecked,
@@ -73,6 +75,12 @@ pub(super) async fn log_in(
         }
     };
     info!(user = %login.user, %client, ?role, "operator logged in");
+    let record = page
+        .record(&login.user, client)
+        .with(Field::Answer, "granted");
+    page.sources
+        .gate
+        .audit(record.shown_as(Some(Access::LoggedIn)));
     let Some(root) = private_path::choose(&headers, page.has_tls(&headers)) else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
@@ -164,9 +172,18 @@ impl Page {
         let user = &login.user;
         let Some(role) = self.role_of(user).await else {
             info!(%user, %client, group = %self.config.group, "operator page refused: the user is not in the group");
-            return Err(WhyDenied::Password);
+            let gate = &self.sources.gate;
+            gate.audit(self.record(user, client).denied(WhyDenied::NoRole));
+            return Err(WhyDenied::NoRole);
         };
         Ok((login, role))
+    }
+
+    fn record(&self, user: &BrokerUser, client: ClientAddress) -> Record {
+        let record = self.sources.gate.record(client);
+        record
+            .with(Field::Task, "operatorpage")
+            .with(Field::User, user.as_str())
     }
 
     /// Returns the user of a cookie whose login has not ended, even if it is refused at the moment.

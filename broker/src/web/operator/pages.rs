@@ -238,6 +238,12 @@ impl Utilisation {
     }
 }
 
+/// Such as `Fri 2027-01-08 09:00 UTC+1`.
+fn moment(seconds: u64) -> String {
+    let weekday = times::local_date_time(seconds).map(|time| time.strftime("%a ").to_string());
+    weekday.unwrap_or_default() + &times::local_time(seconds)
+}
+
 /// Such as `2 errors, 1 warning`.
 fn severities(lines: &[(String, &Problem)]) -> String {
     let n_errors = lines.iter().filter(|(_, it)| it.is_error()).count();

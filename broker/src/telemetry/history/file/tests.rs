@@ -27,6 +27,7 @@ fn attempt(history: &History, name: &str, client: u32, access: Access) {
         client: std::net::Ipv4Addr::from(client).into(),
         client_kind: Some(LoginClient::Ssh),
         access,
+        n_repeated: 0,
     });
 }
 
