@@ -62,7 +62,10 @@ function logIn(fields) {
       prompts.show(message);
     }
     if (message.is === "refused") end(() => showForm([...prompts.close(), message.text], prompts));
-    if (message.is === "ticket") end(() => post({ user: fields.user, authid: message.authid }));
+    if (message.is === "ticket") {
+      const enter = () => post({ user: fields.user, authid: message.authid });
+      end(() => (message.text ? showConfirmation(message.text, prompts, enter) : enter()));
+    }
   }, { signal });
   document.querySelector("[role=alert]")?.remove();
   button.disabled = true;
@@ -79,6 +82,21 @@ function showForm(problems, prompts) {
   form.hidden = button.disabled = false;
   password.value = "";
   password.focus();
+}
+
+/**
+ * @param {string} text
+ * @param {Prompts} prompts
+ * @param {() => void} next
+ */
+function showConfirmation(text, prompts, next) {
+  const proceed = create("button", { type: "button", className: "main", textContent: tr("Continue") });
+  proceed.onclick = () => {
+    proceed.disabled = true;
+    next();
+  };
+  prompts.element.replaceChildren(create("p", { role: "status", textContent: text }), proceed);
+  proceed.focus();
 }
 
 /** Uses a form of its own, whose fields no password manager saves. @param {Record<string, string>} fields */

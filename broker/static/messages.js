@@ -16,7 +16,7 @@
  * @typedef {Prompt
  *   | { is: "heartbeat" }
  *   | { is: "progress", text: string }
- *   | { is: "ticket", authid: string }
+ *   | { is: "ticket", authid: string, text?: string }
  *   | { is: "refused", text: string }
  *   | { is: "warning", text: string }
  *   | { is: "address", address: string }

@@ -170,6 +170,11 @@ impl PageGate {
             .is_some_and(|it| it.auth.require_authid)
     }
 
+    /// Returns whether PAM may ask for more than the password.
+    pub fn has_second_factor(&self) -> bool {
+        !self.broker.services.peers.own_logins().factors.is_empty()
+    }
+
     /// Returns whether users can change their passwords.
     pub fn can_change_passwords(&self) -> bool {
         let settings = self.settings();

@@ -3,6 +3,7 @@
 mod language;
 mod login;
 mod modules;
+mod prompts;
 mod protection;
 mod render;
 mod socket;
@@ -10,6 +11,7 @@ mod socket;
 pub use language::Language;
 pub(super) use login::{
     LoginPage, credentials_of, expired, is_encrypted, login_scripts, login_socket, unchecked,
+    without_socket,
 };
 pub(super) use modules::join_modules;
 pub(super) use protection::{is_from_other_site, policy_for_inline_script, protect};

@@ -5,6 +5,7 @@ export const samples = [
   {"is":"heartbeat"},
   {"is":"progress","text":"Text"},
   {"is":"ticket","authid":"AUTHID"},
+  {"is":"ticket","authid":"AUTHID","text":"Text"},
   {"is":"refused","text":"Text"},
   {"is":"warning","text":"Text"},
   {"is":"address","address":"192.0.2.1"},

@@ -143,7 +143,7 @@ fn with_expired_password(site: &LabSite, user: &User<'_>, phone: &Phone) {
         "new-password"
     );
     user.does(
-        "reply('New password', 'An0ther-one'), reply('Retype', 'An0ther-one'), see('Log out')",
+        "reply('New password', 'An0ther-one'), reply('Retype', 'An0ther-one'), see('was changed'), click('Continue'), see('Log out')",
     );
     let from_inside = format!(
         "curl -s -d 'task=listsessions&user=carol&password=An0ther-one' {}:8080/plain/",
@@ -178,7 +178,7 @@ fn with_code(site: &LabSite, user: &User<'_>, phone: &Phone) {
     ));
     for refused in [&code, "000000", ""] {
         user.does(&format!(
-            "{begin}, reply('Verification code', '{refused}'), see('one of your answers is wrong')"
+            "{begin}, reply('Verification code', '{refused}'), see('A code works only once')"
         ));
         assert_eq!(user.does(IS_LOGGED_IN), "False");
     }

@@ -17,13 +17,14 @@ use tokio::time::timeout;
 
 use super::language::Language;
 use super::modules::join_modules;
-use super::socket::{BrowserSocket, OtherSession, ServerMessage};
+use super::socket::{BrowserSocket, OtherSession, ServerMessage, Topic};
 use crate::auth::{Credentials, Person, WhyDenied};
 use crate::config::{Branding, LoginMethods};
 use crate::frontend::form::field;
 use crate::frontend::https::Upgrade;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::net::websocket;
+use crate::requests::PageGate;
 
 #[derive(Debug, Template)]
 #[template(path = "login.html")]
@@ -104,27 +105,22 @@ where
             .relay_prompts(None, prompts, Box::pin(login))
             .await
             .ok()?;
-        let text = match (&login, browser.has_answered()) {
-            (Err(WhyDenied::Unanswered), _) => text!("The login was not completed. Try again."),
-            (Err(WhyDenied::Unavailable), _) => unchecked(),
-            (Err(WhyDenied::Expired), true) => {
-                text!("Your password has expired, and no new one was accepted. Try again.")
+        let topic = browser.last_answer();
+        match login {
+            Ok(authid) => {
+                let changed = (topic == Some(Topic::NewPassword))
+                    .then(|| language.render(&text!("Your password was changed.")));
+                let ticket = ServerMessage::Ticket {
+                    authid: authid.expose(),
+                    text: changed.as_deref(),
+                };
+                browser.close(ticket).await;
             }
-            (Err(WhyDenied::Expired), false) => expired(),
-            (_, true) => {
-                text!(
-                    "Your password or one of your answers is wrong, or your account has no access."
-                )
+            Err(why) => {
+                let text = &language.render(&after_prompts(why, topic).unwrap_or(refused));
+                browser.close(ServerMessage::Refused { text }).await;
             }
-            (_, false) => refused,
-        };
-        let text = &language.render(&text);
-        let authid = login.as_ref().map(Secret::expose);
-        browser
-            .close(authid.map_or(ServerMessage::Refused { text }, |authid| {
-                ServerMessage::Ticket { authid }
-            }))
-            .await;
+        }
         Some(())
     };
     if response.status() == StatusCode::SWITCHING_PROTOCOLS
@@ -135,6 +131,36 @@ where
         });
     }
     response
+}
+
+/// Returns None if only the password can have been wrong.
+fn after_prompts(why: WhyDenied, last_answer: Option<Topic>) -> Option<Text> {
+    Some(match (why, last_answer) {
+        (WhyDenied::Unanswered, _) => text!("The login was not completed. Try again."),
+        (WhyDenied::Unavailable, _) => unchecked(),
+        (WhyDenied::Expired, Some(_)) => {
+            text!("Your password has expired, and no new one was accepted. Try again.")
+        }
+        (WhyDenied::Expired, None) => expired(),
+        (_, Some(Topic::Code)) => text!(
+            "Your password or your code is wrong, or your account has no access. A code works only once, so wait for the next one."
+        ),
+        (_, Some(_)) => {
+            text!("Your password or one of your answers is wrong, or your account has no access.")
+        }
+        (_, None) => return None,
+    })
+}
+
+/// Returns the text for a refused form that was posted without the WebSocket, unless no question can have been missed. It is
+/// the same whether or not the password was right.
+pub(in crate::web) fn without_socket(gate: &PageGate, why: WhyDenied) -> Option<Text> {
+    (why.is_of_password() && gate.has_second_factor()).then(|| {
+        text!(
+            "This login may need a code, but the connection that asks for it could not be opened. Check your password, and try \
+             again. If that does not help, tell your administrator that WebSockets do not work."
+        )
+    })
 }
 
 /// Returns whether the browser uses HTTPS. A proxy may be in between, but forms come with the address that the

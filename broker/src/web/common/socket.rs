@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::screen::{HEARTBEAT, SILENCE_TIMEOUT};
-use proto::{PromptKind, Secret, Text};
+use proto::{Prompt, PromptKind, Secret, Text};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 use zeroize::Zeroizing;
 
 use super::language::Language;
+use super::prompts::translated;
 use crate::auth::Asked;
 use crate::frontend::form::field;
 use crate::net::websocket::{Masks, WebSocket};
@@ -32,8 +33,27 @@ pub(in crate::web) struct BrowserSocket<S> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Nothing,
-    Answers,
+    /// With the topic of the last question.
+    Answered(Topic),
     Vnc,
+}
+
+/// What a question is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::web) enum Topic {
+    Code,
+    NewPassword,
+    Other,
+}
+
+impl Topic {
+    fn of(prompt: &Prompt) -> Self {
+        match prompt.kind() {
+            PromptKind::NewPassword => Self::NewPassword,
+            _ if prompt.is_only_for_code() => Self::Code,
+            _ => Self::Other,
+        }
+    }
 }
 
 /// A text message, as the scripts of the pages read it.
@@ -54,6 +74,9 @@ pub(in crate::web) enum ServerMessage<'a> {
     /// The login has succeeded. The page posts this AUTHID to any broker, which uses it up, and sets the cookie.
     Ticket {
         authid: &'a str,
+        /// What the user reads before that.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        text: Option<&'a str>,
     },
     Refused {
         text: &'a str,
@@ -173,24 +196,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin> BrowserSocket<S> {
             tokio::select! {
                 biased;
                 Some(Asked { prompt, answer }) = prompts.recv() => {
-                    let text = &self.language.lookup(prompt.id(), None).unwrap_or(prompt.text()).to_owned();
+                    let text = &translated(&prompt, &self.language);
                     let kind = name_of(prompt.kind());
                     self.send(ServerMessage::Prompt { kind, text, server }).await?;
-                    question = prompt.needs_answer().then_some(answer);
+                    question = prompt.needs_answer().then(|| (Topic::of(&prompt), answer));
                 }
                 done = &mut work => return Ok(done),
                 _ = self.heartbeat.tick() => self.send(ServerMessage::Heartbeat).await?,
                 form = read_form(&mut self.socket, &mut self.line) => {
                     let answer = Secret::new(field(&form?, "answer"));
-                    self.stage = Stage::Answers;
-                    let _or_too_late = question.take().ok_or(Disconnected)?.send(answer);
+                    self.stage = Stage::Answered(question.as_ref().map_or(Topic::Other, |(topic, _)| *topic));
+                    let (_, asker) = question.take().ok_or(Disconnected)?;
+                    let _or_too_late = asker.send(answer);
                 }
             }
         }
     }
 
     pub(in crate::web) fn has_answered(&self) -> bool {
-        self.stage == Stage::Answers
+        self.last_answer().is_some()
+    }
+
+    pub(in crate::web) fn last_answer(&self) -> Option<Topic> {
+        match self.stage {
+            Stage::Answered(topic) => Some(topic),
+            Stage::Nothing | Stage::Vnc => None,
+        }
     }
 
     pub(in crate::web) async fn read_form(&mut self) -> Result<Zeroizing<Vec<u8>>, Disconnected> {
@@ -282,7 +313,14 @@ mod tests {
         let mut messages = vec![
             ServerMessage::Heartbeat,
             ServerMessage::Progress { text },
-            ServerMessage::Ticket { authid: "AUTHID" },
+            ServerMessage::Ticket {
+                authid: "AUTHID",
+                text: None,
+            },
+            ServerMessage::Ticket {
+                authid: "AUTHID",
+                text: Some(text),
+            },
             ServerMessage::Refused { text },
             ServerMessage::Warning { text },
             ServerMessage::Address {

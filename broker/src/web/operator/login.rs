@@ -22,7 +22,7 @@ use crate::telemetry::audit::{Field, Record};
 use crate::telemetry::history::Access;
 use crate::web::common::{
     Language, LoginPage, cookie_value, credentials_of, is_encrypted, login_socket, render,
-    unchecked,
+    unchecked, without_socket,
 };
 
 /// Passes requests of operators on, and sends all others to the login, also users who have left the
@@ -68,7 +68,7 @@ pub(super) async fn log_in(
             let problem = if why == WhyDenied::Unavailable {
                 unchecked()
             } else {
-                REFUSED.into()
+                without_socket(&page.sources.gate, why).unwrap_or_else(|| REFUSED.into())
             };
             let form = page.login_page(problem, &headers).await;
             return (StatusCode::FORBIDDEN, form).into_response();
@@ -174,7 +174,7 @@ impl Page {
             info!(%user, %client, group = %self.config.group, "operator page refused: the user is not in the group");
             let gate = &self.sources.gate;
             gate.audit(self.record(user, client).denied(WhyDenied::NoRole));
-            return Err(WhyDenied::NoRole);
+            return Err(WhyDenied::Password);
         };
         Ok((login, role))
     }

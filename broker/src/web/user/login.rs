@@ -23,7 +23,7 @@ use crate::net::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::requests::{PageGate, PageLogin};
 use crate::web::common::{
-    cookie_value, credentials_of, expired, is_encrypted, login_socket, unchecked,
+    cookie_value, credentials_of, expired, is_encrypted, login_socket, unchecked, without_socket,
 };
 
 pub(super) async fn log_in(
@@ -49,7 +49,10 @@ pub(super) async fn log_in(
                 }
                 WhyDenied::Expired => page.login_form(&visitor, expired(), &name, &uri),
                 WhyDenied::Unavailable => page.login_form(&visitor, unchecked(), &name, &uri),
-                _ => page.login_form(&visitor, refused(), &name, &uri),
+                _ => {
+                    let problem = without_socket(&page.gate, why).unwrap_or_else(refused);
+                    page.login_form(&visitor, problem, &name, &uri)
+                }
             };
             return (StatusCode::FORBIDDEN, form).into_response();
         }
