@@ -100,6 +100,11 @@ impl Notice {
                 server,
                 time
             ),
+            (Kind::Cancelled, _) => text!(
+                "The maintenance of {server} that was announced for {time} has been cancelled. Your sessions continue.",
+                server,
+                time
+            ),
             (Kind::Suspended, cause) => text!(
                 "Your session on {server} was suspended on {time}.",
                 server,
@@ -113,7 +118,11 @@ impl Notice {
             )
             .then(cause.text()),
         };
-        Text::from(self.message.trim()).then(text)
+        let message = self.message.trim();
+        if !text.is_empty() && message.ends_with(char::is_alphanumeric) {
+            return Text::from(format!("{message}.")).then(text);
+        }
+        Text::from(message).then(text)
     }
 
     /// Returns the cause, for operators.

@@ -133,7 +133,10 @@ mod tests {
             assert_eq!(inventory.snapshot().notices, notices);
         }
         inventory.set_drain(None).await.unwrap();
-        let withdrawn = snapshots.wait_for(|now| now.notices.is_empty());
+        let withdrawn = snapshots.wait_for(|now| {
+            let kinds = now.notices.values().map(|it| it.kind);
+            kinds.eq([Kind::Cancelled])
+        });
         timeout(TIMEOUT, withdrawn).await.unwrap().unwrap();
     }
 }

@@ -1,6 +1,6 @@
 //! The notices of this server, and the rules by which they appear and disappear.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -44,7 +44,7 @@ impl NoticeBook {
     }
 
     /// Replaces the warnings with these causes. One that says the same as before is not issued again, unless its ID is
-    /// below `renew_below`.
+    /// below `renew_below`. Those who were warned of maintenance learn if it is cancelled.
     pub(super) fn set_warnings(
         &mut self,
         causes: &[Cause],
@@ -54,9 +54,26 @@ impl NoticeBook {
     ) {
         let key = |it: &Notice| (it.session.clone(), it.cause);
         let mut wanted: BTreeMap<_, _> = wanted.into_iter().map(|it| (key(&it), it)).collect();
+        let warned = BTreeSet::from_iter(wanted.values().filter(|new| new.is_warning()).map(key));
+        let withdrawn = self.issued.values().filter(|old| {
+            let is_ahead = old.is_warning() && old.time > since_epoch.as_secs();
+            is_ahead
+                && old.cause == Cause::Drain
+                && causes.contains(&old.cause)
+                && !warned.contains(&key(old))
+        });
+        let cancellations = Vec::from_iter(withdrawn.map(|old| Notice {
+            kind: Kind::Cancelled,
+            message: String::new(),
+            is_shown: false,
+            ..old.clone()
+        }));
         self.retain(|old| {
             if old.is_outcome() || !causes.contains(&old.cause) {
                 return true;
+            }
+            if old.kind == Kind::Cancelled {
+                return !warned.contains(&key(old));
             }
             // The shutdown has begun, and `settle` needs the warning to explain the end.
             if overdue_for(old, since_epoch).is_some() && !wanted.contains_key(&key(old)) {
@@ -68,7 +85,7 @@ impl NoticeBook {
             });
             is_same && old.id >= renew_below && wanted.remove(&key(old)).is_some()
         });
-        for notice in wanted.into_values() {
+        for notice in cancellations.into_iter().chain(wanted.into_values()) {
             self.issue(notice, since_epoch);
         }
     }
@@ -138,6 +155,9 @@ impl NoticeBook {
             match notice.kind {
                 Kind::Ended => age < ENDED_LIFE,
                 Kind::Suspended => age < DAY,
+                Kind::Cancelled => {
+                    since_epoch < Duration::from_millis(notice.id) + DAY && state.is_some()
+                }
                 Kind::Message if notice.cause == Cause::Operator => age < DAY && state.is_some(),
                 _ if overdue_for(notice, since_epoch) >= Some(SHUTDOWN_TIME) => false,
                 _ if notice.is_of_limit() => state == Some(SessionState::Suspended),
@@ -165,7 +185,7 @@ fn overdue_for(notice: &Notice, since_epoch: Duration) -> Option<Duration> {
 /// Ranks notices for a full book. Warnings are few, and the reason of an end is kept longest.
 fn importance(kind: Kind) -> u8 {
     match kind {
-        Kind::Unspecified | Kind::Message => 0,
+        Kind::Unspecified | Kind::Message | Kind::Cancelled => 0,
         Kind::Suspended => 1,
         Kind::Ended => 2,
         Kind::WillSuspend | Kind::WillEnd => 3,

@@ -20,10 +20,6 @@ impl Shutdown {
 
     fn parse(text: &str) -> Option<Self> {
         let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
-        // `shutdown -k` only sends messages.
-        if value("MODE=")?.starts_with("dry-") {
-            return None;
-        }
         let message = unescape(value("WALL_MESSAGE=").unwrap_or_default());
         let mut message = String::from_utf8_lossy(&message).replace(char::is_control, " ");
         while message.len() > MAX_DRAIN_MESSAGE_BYTES {
@@ -104,8 +100,6 @@ mod tests {
                 &format!("MODE=kexec\nWALL_MESSAGE={long}"),
                 long.get(..MAX_DRAIN_MESSAGE_BYTES / 2 * 2),
             ),
-            ("MODE=dry-reboot", None),
-            ("", None),
         ] {
             let found = Shutdown::parse(&format!("USEC=1799000000123456\nWARN_WALL=1\n{lines}\n"));
             let found = found.map(|shutdown| (shutdown.at, shutdown.as_drain().message));

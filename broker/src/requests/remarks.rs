@@ -64,6 +64,7 @@ fn is_news(notice: &Notice, now: u64, with_take_overs: bool) -> bool {
     match notice.cause {
         Cause::TakeOver => with_take_overs && now.saturating_sub(notice.time) < TAKE_OVER_SECONDS,
         Cause::Idle => false,
+        _ if notice.kind == Kind::Cancelled => false,
         _ => !notice.is_shown && !notice.is_outcome(),
     }
 }

@@ -3,7 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use proto::notice::Notice;
+use proto::notice::{Kind, Notice};
 use proto::screen::{LINGER, Report, SILENCE_TIMEOUT};
 use proto::{SessionId, text};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
@@ -155,7 +155,7 @@ impl Shown {
                         return Err(Disconnected);
                     }
                     browser.send(ServerMessage::Heartbeat).await?;
-                    let warning = self.most_urgent_warning(&feed.view(), desktop);
+                    let warning = self.most_urgent_warning(&feed.view(), desktop, last_warning.is_some());
                     let id = warning.as_ref().map(|notice| notice.id);
                     if std::mem::replace(&mut last_warning, id) != id {
                         let text = warning.map(|notice| text_of(&notice, desktop)).unwrap_or_default();
@@ -167,12 +167,19 @@ impl Shown {
         }
     }
 
-    fn most_urgent_warning(&self, view: &FarmView, desktop: &Desktop) -> Option<Notice> {
+    /// A page that `was_warned` also learns of a cancellation.
+    fn most_urgent_warning(
+        &self,
+        view: &FarmView,
+        desktop: &Desktop,
+        was_warned: bool,
+    ) -> Option<Notice> {
         view.node(&desktop.node)?
             .notices
             .values()
-            .filter(|notice| notice.is_warning() && notice.session == self.session)
-            .min_by_key(|notice| notice.time)
+            .filter(|notice| notice.session == self.session)
+            .filter(|notice| notice.is_warning() || (was_warned && notice.kind == Kind::Cancelled))
+            .min_by_key(|notice| (!notice.is_warning(), notice.time))
             .cloned()
     }
 }
