@@ -226,6 +226,7 @@ done
 %dir /etc/x2go
 %dir /etc/x2go/broker
 %dir /usr/lib/x2gobroker
+%dir /usr/lib/systemd/system/ssh.socket.d
 %dir /usr/share/doc/x2gobroker-daemon
 %dir /usr/share/doc/x2gobroker-daemon/examples
 /usr/bin/x2gobroker

@@ -122,7 +122,7 @@ fn page_lets_each_role_give_only_its_own_orders() {
             &format!("{curl} {form} -w '%{{http_code}} %{{redirect_url}}' '127.0.0.1:7469/{path}'"),
         );
         let (page, status) = answer.rsplit_once('>').unwrap_or(("", &answer));
-        let is_done = status.trim().starts_with(['2', '3']) && !status.ends_with("/login");
+        let is_done = status.trim().starts_with(['2', '3']) && !status.contains("/login");
         assert!(
             is_done || status.trim().starts_with(['3', '4']),
             "{path}: {answer}"
@@ -166,11 +166,27 @@ fn page_lets_each_role_give_only_its_own_orders() {
         }
         let done = orders.iter().filter_map(|(name, path, form)| {
             let page = send(user, path, *form)?;
-            assert!(!page.contains("no proof"), "{page}");
+            assert!(!page.contains("refuses the check"), "{page}");
             Some(*name)
         });
         assert_eq!(Vec::from_iter(done).join(" "), expected, "{user}");
     }
+    let operate = |command: &str| operate_farm(&site.lab, &Vec::from_iter(command.split(' ')));
+    let explained = operate("explain bob");
+    let refusal = "at the operator page: the user is in no group";
+    assert!(explained.contains(refusal), "{explained}");
+
+    let drain = |id: u8| {
+        let form = format!("form={id}&drained_at=0&reason=disks&hours=&then=accept");
+        send("alice", "server/s1/drain", Some(&form)).is_some()
+    };
+    assert!(drain(1) && operate("status s1").contains("drained by: alice"));
+    assert!(!drain(2), "an older form has replaced the drain");
+    operate("undrain s1");
+    assert!(
+        drain(1) && !operate("status s1").contains("draining"),
+        "a reload has repeated the order"
+    );
 }
 
 const FURTHER_PROFILES: &str = "

@@ -18,6 +18,8 @@ def main(url, folder=None):
     assert "s1" not in browser.text(), browser.text()
 
     browser.log_in("alice")
+    browser.wait_for("Last logins and changes")
+    browser.click("X2Go farm")
     browser.wait_for("2 ready")
     browser.picture("farm")
 

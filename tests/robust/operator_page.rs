@@ -24,7 +24,16 @@ fn operator_page_needs_a_login_from_the_page_itself() {
     for path in ["/", "/server/s1", "/server/s1/drain", "/user?name=alice"] {
         let answer = client.get(path).unwrap();
         let found = (answer.status, answer.header("location"));
-        assert_eq!(found, (303, Some("/login")), "{path}");
+        let form = format!("/login?{path}");
+        assert_eq!(found, (303, Some(form.trim_end_matches("?/"))), "{path}");
+    }
+    for (wanted, action) in [("/server/s1", "login?/server/s1"), ("//elsewhere", "login")] {
+        let page = client.get(&format!("/login?{wanted}")).unwrap();
+        assert!(
+            page.text().contains(&format!("action=\"{action}\"")),
+            "{}",
+            page.text()
+        );
     }
     let page = client.get("/login").unwrap();
     assert!(page.text().contains("Password"), "{}", page.text());

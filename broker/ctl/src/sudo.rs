@@ -40,7 +40,7 @@ pub(crate) fn allowed_command(
     answer.with_context(|| {
         format!(
             "a sudo rule for x2gobrokerctl is not enough; {caller} also needs one for \"{command}\". In a root shell, \
-             run that command directly"
+             or under run0, run that command directly"
         )
     })?;
     let rules = block_on(program::run(

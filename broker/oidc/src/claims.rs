@@ -74,7 +74,12 @@ impl Claims {
                 "acr" | "amr" => SignOnResult::TooWeak,
                 _ => SignOnResult::AccountRefused,
             };
-            let found = found.map_or_else(|| "no such claim".to_owned(), Value::to_string);
+            let missing = match self.get("_claim_names").and_then(|names| names.get(claim)) {
+                Some(_) => "only a reference to it, as Entra ID sends for more than 200 groups; use app roles, or send \
+                            only the groups that are assigned to the application",
+                None => "no such claim",
+            };
+            let found = found.map_or_else(|| missing.to_owned(), Value::to_string);
             let reason = format!(
                 "{source} needs {claim}={}, but has {found}",
                 values.join(" or ")

@@ -70,10 +70,7 @@ impl SshConfig {
         let rules = saved_sshd::read();
         if rules.as_ref().is_some_and(saved_sshd::is_stopped) {
             StepResult {
-                remedy:
-                    "start sshd on this broker host; if the port of ssh.socket has changed, run \
-                         systemctl start x2gobroker-daemon-sshd"
-                        .to_owned(),
+                remedy: "start sshd on this broker host".to_owned(),
                 ..refused(
                     Code::SshPortClosed,
                     "nothing listens on the port of this broker's sshd",

@@ -11,7 +11,8 @@ async function update() {
   let text = "Updated every 5 seconds.";
   try {
     const answer = await fetch(location.href, { signal: AbortSignal.timeout(EVERY_MS) });
-    if (answer.redirected) return location.reload();
+    // The login is over, or the server has left the farm.
+    if (answer.redirected || answer.status === 404) return location.reload();
     if (!answer.ok) throw new Error(answer.status);
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     for (const part of parts) {

@@ -115,10 +115,21 @@ impl Languages {
         let mut ranges = Vec::from_iter(ranges);
         ranges.sort_by(|one, other| other.0.total_cmp(&one.0));
         ranges.into_iter().find_map(|(_, name)| {
+            let tag = tag_of(name)?;
+            let language = tag.split('-').next()?;
+            let equivalent = match tag.split('-').nth(1) {
+                Some("hant" | "hk" | "mo") if language == "zh" => "zh-tw".to_owned(),
+                // A site's de_DE.po builds on the shipped German.
+                None => format!("{language}-{language}"),
+                Some(_) => tag.clone(),
+            };
+            let exact = self.0.get(&tag).filter(|_| tag != language);
             // Of pt-BR and pt-PT, one is better than English.
-            let language = tag_of(name.split('-').next()?)? + "-";
-            let mut regional = self.0.iter().filter(|(tag, _)| tag.starts_with(&language));
-            self.find(name)
+            let prefix = format!("{language}-");
+            let mut regional = self.0.iter().filter(|(tag, _)| tag.starts_with(&prefix));
+            exact
+                .or(self.0.get(&equivalent))
+                .or(self.find(name))
                 .or(regional.next().map(|(_, catalogue)| catalogue))
         })
     }

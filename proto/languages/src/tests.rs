@@ -125,7 +125,14 @@ fn browser_and_locale_select_the_language() {
     let mut languages = Languages::clone(&Languages::shipped());
     languages.add("pt-br", b"");
     languages.add("de-ch", b"");
+    for tag in ["es-es", "zh-cn", "zh-tw"] {
+        languages.add(tag, b"");
+    }
     for (header, expected) in [
+        ("es", Some("es-es")),
+        ("zh", Some("zh-cn")),
+        ("zh-HK", Some("zh-tw")),
+        ("zh-Hant-HK", Some("zh-tw")),
         ("de-DE,de;q=0.9,en;q=0.8", Some("de")),
         ("de-CH", Some("de-ch")),
         ("pl, fr-CA;q=0.5, en;q=0.4", Some("fr")),

@@ -138,6 +138,9 @@ fn broker_that_refuses_users_over_ssh_is_named() {
     shell(&second, "systemctl start ssh");
     wait_for(&first, &check("--client-kind ssh"));
     wait_for(&first, &format!("! {differs}"));
+
+    shell(&second, MOVE_SSH_SOCKET);
+    wait_for(&first, &check("--client-kind ssh"));
 }
 
 /// Returns the server that X2Go Client gets.
@@ -160,6 +163,11 @@ fn place(broker: &Booted<'_>, user: &str) -> String {
 fn wait_for(host: &Booted<'_>, script: &str) {
     wait_until(|| Progress::retry(host.exec(&["sh", "-ec", script])));
 }
+
+const MOVE_SSH_SOCKET: &str = "
+    systemctl stop ssh; mkdir -p /etc/systemd/system/ssh.socket.d
+    printf '%s\n' [Socket] ListenStream= ListenStream=2222 >/etc/systemd/system/ssh.socket.d/port.conf
+    systemctl daemon-reload; systemctl restart ssh.socket";
 
 const ADD_USERS: &str = "for user in $(seq -f user%03g 4); do useradd -m -s /bin/bash $user; done";
 

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode, header};
+use http::{HeaderMap, Method, StatusCode, Uri, header};
 use proto::{BrokerUser, Permission, StaffRole, Text};
 use tracing::info;
 
@@ -30,7 +30,11 @@ use crate::web::common::{
 pub(super) async fn require(State(page): PageState, mut request: Request, next: Next) -> Response {
     let operator = page.operator_of(request.headers());
     // Only there does the form get the cookie of a login that is still valid.
-    let form = format!("{}/login", root_of(operator.as_ref()));
+    let mut form = format!("{}/login", root_of(operator.as_ref()));
+    let wanted = request.uri().path_and_query().filter(|path| *path != "/");
+    if let Some(wanted) = wanted.filter(|_| request.method() == Method::GET) {
+        form += &format!("?{wanted}");
+    }
     let Some(operator) = page.with_current_role(operator).await else {
         return Redirect::to(&form).into_response();
     };
@@ -51,13 +55,14 @@ pub(super) async fn require_permission(
     next.run(request).await
 }
 
-pub(super) async fn form(State(page): PageState, headers: HeaderMap) -> Response {
-    page.login_page(Text::default(), &headers).await
+pub(super) async fn form(State(page): PageState, uri: Uri, headers: HeaderMap) -> Response {
+    page.login_page(Text::default(), &uri, &headers).await
 }
 
 pub(super) async fn log_in(
     State(page): PageState,
     Extension(client): Extension<ClientAddress>,
+    uri: Uri,
     headers: HeaderMap,
     form: Bytes,
 ) -> Response {
@@ -70,7 +75,7 @@ pub(super) async fn log_in(
             } else {
                 without_socket(&page.sources.gate, why).unwrap_or_else(|| REFUSED.into())
             };
-            let form = page.login_page(problem, &headers).await;
+            let form = page.login_page(problem, &uri, &headers).await;
             return (StatusCode::FORBIDDEN, form).into_response();
         }
     };
@@ -97,7 +102,7 @@ pub(super) async fn log_in(
     };
     (
         [(header::SET_COOKIE, page.cookie(&token, &root, &headers))],
-        Redirect::to(&format!("{root}/")),
+        Redirect::to(&format!("{root}{}", wanted_page(&uri).unwrap_or("/"))),
     )
         .into_response()
 }
@@ -121,6 +126,15 @@ pub(super) async fn log_out(State(page): PageState, headers: HeaderMap) -> Respo
     }
     let expired = page.cookie("", root_of(operator.as_ref()), &headers) + "; Max-Age=0";
     ([(header::SET_COOKIE, expired)], Redirect::to("/login")).into_response()
+}
+
+/// Returns the page that the query of the form names. A letter must follow its slash, so that it is on this site.
+fn wanted_page(uri: &Uri) -> Option<&str> {
+    let is_own = |page: &&str| {
+        let rest = page.strip_prefix('/');
+        page.is_ascii() && rest.is_some_and(|rest| rest.starts_with(char::is_alphabetic))
+    };
+    uri.query().filter(is_own)
 }
 
 fn root_of(operator: Option<&Operator>) -> &str {
@@ -194,7 +208,7 @@ impl Page {
         (holds.await != Err(WhyDenied::Ended)).then_some(operator.user)
     }
 
-    async fn login_page(&self, problem: Text, headers: &HeaderMap) -> Response {
+    async fn login_page(&self, problem: Text, uri: &Uri, headers: &HeaderMap) -> Response {
         let user = self.logged_in_as(headers).await;
         render(&LoginPage {
             site: &Branding {
@@ -208,7 +222,9 @@ impl Page {
             purpose: format!("For operators, on {}.", self.sources.farm.replica).into(),
             problem,
             user: String::new(),
-            query: String::new(),
+            query: wanted_page(uri)
+                .map(|page| format!("?{page}"))
+                .unwrap_or_default(),
             needs_cookie: self.sources.gate.needs_cookie(),
         })
     }
