@@ -203,8 +203,14 @@ fn five_thousand_names_in_a_slow_directory_do_not_delay_the_first_login() {
         times[times.len() / 2]
     };
 
-    let n_at_start = n_lookups();
-    assert!(n_at_start >= 5000, "{n_at_start} lookups before any login");
+    // On a busy machine, the broker begins to serve before it has looked up all names.
+    wait_until(|| {
+        let n_done = n_lookups();
+        Progress::when(n_done >= 5000, || {
+            format!("{n_done} lookups before any login")
+        })
+    });
+    wait_until(|| Progress::when(sees("bob"), || "the list still denies everybody".to_owned()));
     // The refresh in the background can coincide with some logins, but not with all.
     wait_until(|| {
         let before = n_lookups();
