@@ -180,9 +180,10 @@ fn page_lets_each_role_give_only_its_own_orders() {
         let form = format!("form={id}&drained_at=0&reason=disks&hours=&then=accept");
         send("alice", "server/s1/drain", Some(&form)).is_some()
     };
-    assert!(drain(1) && operate("status s1").contains("drained by: alice"));
+    assert!(drain(1) && operate("status s1").contains("Drained by alice"));
     assert!(!drain(2), "an older form has replaced the drain");
     operate("undrain s1");
+    wait_until(|| Progress::when(!operate("status s1").contains("draining"), String::new));
     assert!(
         drain(1) && !operate("status s1").contains("draining"),
         "a reload has repeated the order"

@@ -1,6 +1,7 @@
 //! The farm as text for operators.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::operator_service::summary;
@@ -90,7 +91,7 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
         "SERVER", "STATE", "SESSIONS", "LOAD", "CERT", "SINCE", "VERSION", "LABELS",
     ];
     let servers = farm.servers.iter().map(|server| server_row(server, now));
-    let mut text = table(heading, servers);
+    let mut text = table(heading, servers) + &authors_of_drains(&farm.servers);
     if !farm.replicas.is_empty() {
         let replicas = farm
             .replicas
@@ -112,6 +113,18 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
         0 => text,
         n_more => text + &format!("and {n_more} more\n"),
     }
+}
+
+fn authors_of_drains(servers: &[Server]) -> String {
+    let mut drained = BTreeMap::<&str, Vec<&str>>::new();
+    for server in servers.iter().filter(|it| !it.drained_by.is_empty()) {
+        drained
+            .entry(&server.drained_by)
+            .or_default()
+            .push(&server.node);
+    }
+    let line = |(by, nodes): (&str, Vec<&str>)| format!("Drained by {by}: {}\n", nodes.join(", "));
+    drained.into_iter().map(line).collect()
 }
 
 fn profiles(profiles: &[ProfileCapacity]) -> String {
