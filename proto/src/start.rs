@@ -69,7 +69,7 @@ impl AttemptStage {
                  the server's loopback interface, and x2goserver's installation and settings"
             }
             Self::Connected => {
-                "the program, login files, and x2goserver's installation and settings"
+                "the program, login files, ~/.x2go, and x2goserver's installation and settings"
             }
         }
     }

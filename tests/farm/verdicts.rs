@@ -7,6 +7,7 @@ mod logins;
 
 use std::thread;
 
+use proto::AttemptStage;
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, password};
 use tests::wait::{Progress, wait_until};
 
@@ -15,7 +16,7 @@ use crate::packaged_hosts::{
 };
 use crate::site::BROKER;
 use faults::{Expectation, FAULTS, Fault, Place};
-use logins::Way;
+use logins::{Attempt, Way};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
@@ -35,13 +36,15 @@ fn verdict_agrees_with_real_logins_for_other_faults_2() {
     check_rows(|row, fault| !fault.is_in_ci && row % 2 == 1);
 }
 
-/// `X2GOBROKER_FAULT` selects the rows with this text in their names.
+/// `X2GOBROKER_FAULT` selects the rows with this text in their names; `|` separates several texts.
 fn check_rows(is_selected: impl Fn(usize, &Fault) -> bool) {
     let wanted = std::env::var("X2GOBROKER_FAULT").unwrap_or_default();
     let lab = up(1, 1);
     let farm = Farm::set_up(&lab);
     let rows = FAULTS.iter().enumerate();
-    let rows = rows.filter(|(row, fault)| is_selected(*row, fault) && fault.name.contains(&wanted));
+    let rows = rows.filter(|(row, fault)| {
+        is_selected(*row, fault) && wanted.split('|').any(|text| fault.name.contains(text))
+    });
     let wrong = Vec::from_iter(rows.flat_map(|(row, fault)| farm.check(row, fault)));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
@@ -58,11 +61,19 @@ struct Report {
     text: String,
 }
 
+impl Report {
+    fn has_stage(&self, stage: Option<AttemptStage>) -> bool {
+        stage.is_none_or(|stage| self.text.contains(stage.remark()))
+    }
+}
+
 /// One login, with the reports before and after it.
 struct Trial {
     way: Way,
     before: Report,
     has_desktop: bool,
+    /// See [`Farm::true_stage`].
+    stage: Option<AttemptStage>,
     after: Report,
 }
 
@@ -117,7 +128,11 @@ impl<'a> Farm<'a> {
             running.map(|thread| thread.join().unwrap())
         });
         let summary = trials.iter().map(|trial| {
-            let truth = if trial.has_desktop { "desktop" } else { "none" };
+            let truth = match trial.stage {
+                _ if trial.has_desktop => "desktop".to_owned(),
+                Some(stage) => format!("{stage:?}"),
+                None => "none".to_owned(),
+            };
             format!(
                 "{:?} {}/{truth}/{}",
                 trial.way, trial.before.verdict, trial.after.verdict
@@ -134,18 +149,48 @@ impl<'a> Farm<'a> {
         let has_desktop = login.has_desktop;
         // The client can learn of the outcome a moment before the farm does.
         let mut after = self.ask(user, way);
+        let mut stage = None;
         let _ = tests::wait::wait_for(REPORT_TIMEOUT, || {
             after = self.ask(user, way);
             let is_invisible = matches!(fault.expectation, Expectation::Invisible(_));
             let is_settled =
                 has_desktop == (after.verdict == "works") || (is_invisible && !has_desktop);
-            Progress::when(is_settled, String::new)
+            // Where a check names the cause, sshd can end a login before the agent has seen it.
+            if before.verdict != "fails" {
+                stage = self.true_stage(user, &login);
+            }
+            Progress::when(is_settled && after.has_stage(stage), String::new)
         });
         Trial {
             way,
             before,
             has_desktop,
+            stage,
             after,
+        }
+    }
+
+    /// Returns how far X2Go Client has got without a desktop, according to its own log and those of sshd and x2goserver.
+    /// None if it was not sent to the server.
+    fn true_stage(&self, user: &str, login: &Attempt<'_>) -> Option<AttemptStage> {
+        let had_picture = login.had_picture().filter(|_| !login.has_desktop)?;
+        let is_logged = |pattern: String| {
+            let search = format!("journalctl -o cat | grep -E '{pattern}' || :");
+            !shell(&self.server, &search).is_empty()
+        };
+        if had_picture {
+            Some(AttemptStage::Connected)
+        } else if is_logged(format!(
+            "successfully started X2Go Agent session with ID {user}-"
+        )) {
+            Some(AttemptStage::Started)
+        } else if is_logged(format!("^Accepted .* for {user} ")) {
+            Some(AttemptStage::LoggedIn)
+        } else {
+            let explained = shell(&self.broker, &format!("x2gobrokerctl explain {user}"));
+            explained
+                .contains(&format!("{user} on s1,"))
+                .then_some(AttemptStage::Sent)
         }
     }
 
@@ -184,7 +229,7 @@ impl<'a> Farm<'a> {
         match place {
             Place::Server => drop(shell(&self.server, script)),
             Place::Broker => drop(shell(&self.broker, script)),
-            Place::Firewall(host) => {
+            Place::Namespace(host) => {
                 drop(self.lab.exec(host, "root", &["sh", "-ec", script]).unwrap());
             }
         }
@@ -227,6 +272,7 @@ fn judge(fault: &Fault, trials: &[Trial]) -> Vec<String> {
         way,
         before,
         has_desktop,
+        stage,
         after,
     } in trials
     {
@@ -241,6 +287,7 @@ fn judge(fault: &Fault, trials: &[Trial]) -> Vec<String> {
             (false, _) if after.verdict == "works" => {
                 Some(("it works, but the login has failed", after))
             }
+            (false, _) if !after.has_stage(*stage) => Some(("the stage is wrong", after)),
             (false, Expectation::Listed(words))
                 if after.verdict != "fails" && !after.text.contains(words) =>
             {

@@ -1,8 +1,8 @@
-//! Ordinary faults of a server, an account or a broker.
+//! Ordinary faults of a server, an account, a client or a broker.
 //!
 //! Scripts find the row's users in `$users`. sshd's files, PAM's files and `/etc/profile.d` are restored after each row.
 
-use tests::lab::HostName;
+use tests::lab::{CLIENT_HOST, HostName};
 
 use super::SERVER;
 use crate::site::BROKER;
@@ -21,8 +21,8 @@ pub(super) struct Fault {
 pub(super) enum Place {
     Server,
     Broker,
-    /// In the network namespace of this host, with `nft`.
-    Firewall(HostName),
+    /// In the namespaces of this host, beside its systemd. `nft` works only there.
+    Namespace(HostName),
 }
 
 /// What `check-login` must say, beyond a true verdict.
@@ -103,6 +103,17 @@ macro_rules! reject {
     };
 }
 
+/// Rejects the connections of this host that match.
+macro_rules! reject_own {
+    ($rule:literal) => {
+        concat!(
+            "nft 'add table inet site; add chain inet site output { type filter hook output priority 0; }; ",
+            "add rule inet site output ", $rule, " tcp flags syn reject with tcp reset'"
+        )
+    };
+}
+
+const CLIENT: Place = Place::Namespace(CLIENT_HOST);
 const OPEN_FIREWALL: &str = "nft delete table inet site";
 const PAM: Expectation = Listed("PAM's rules");
 const SSHD: Expectation = Listed("sshd's other settings");
@@ -133,6 +144,9 @@ pub(super) const FAULTS: &[Fault] = &[
     server("only post-quantum key exchange", SSHD, sshd!("KexAlgorithms sntrup761x25519-sha512")),
     server("forced command of a bastion", SSHD, sshd!("ForceCommand echo use the portal")),
     server("chroot for SFTP users", SSHD, sshd!("ChrootDirectory /srv")),
+    server("tunnels only to a database", Listed("PermitOpen"), sshd!("PermitOpen db.example.org:5432")),
+    server("no sessions on a jump host", Named("MaxSessions 0"), sshd!("MaxSessions 0")),
+    server("list of revoked keys is missing", SSHD, sshd!("RevokedKeys /etc/ssh/revoked")),
     server("sshd on another port", Named("no sshd listens"), sshd!("Port 2222")),
     server("sshd stopped", Named("no sshd listens"), "systemctl stop ssh"),
 
@@ -140,10 +154,15 @@ pub(super) const FAULTS: &[Fault] = &[
     server("pam_access admits only root", PAM, "
         echo 'account required pam_access.so' >>/etc/pam.d/sshd
         echo '-:ALL EXCEPT root:ALL' >>/etc/security/access.conf"),
+    server("pam_time has closed for the night", PAM, "
+        echo 'account required pam_time.so' >>/etc/pam.d/sshd
+        echo 'sshd;*;*;!Al0000-2400' >>/etc/security/time.conf"),
+    on(Place::Namespace(SERVER), "firewall closes the server's loopback", Listed("loopback"), reject_own!("oifname lo"))
+        .repaired_by(OPEN_FIREWALL),
     server("no further logins by maxlogins", PAM, "echo '* hard maxlogins 0' >/etc/security/limits.d/site.conf"),
     server("nologin is left behind", Named("nologin"), "touch /run/nologin").repaired_by("rm /run/nologin"),
     server("TCP wrappers deny sshd", NETWORK, "echo 'ALL: ALL' >/etc/hosts.deny").repaired_by("rm /etc/hosts.deny"),
-    on(Place::Firewall(SERVER), "firewall closes sshd", NETWORK, reject!("22")).repaired_by(OPEN_FIREWALL),
+    on(Place::Namespace(SERVER), "firewall closes sshd", NETWORK, reject!("22")).repaired_by(OPEN_FIREWALL),
 
     // Software
     server("desktop is removed", Named("not installed"), "mv /usr/local/bin/desk /root")
@@ -151,6 +170,10 @@ pub(super) const FAULTS: &[Fault] = &[
     server("setgid bits are removed", SOFTWARE, "chmod g-s /usr/lib/x2go/libx2go-server-db-sqlite3-wrapper")
         .repaired_by("chmod g+s /usr/lib/x2go/libx2go-server-db-sqlite3-wrapper"),
     server("xauth is removed", SOFTWARE, "mv /usr/bin/xauth /root").repaired_by("mv /root/xauth /usr/bin"),
+    server("nxagent is not executable", SOFTWARE, "chmod -x /usr/bin/nxagent").repaired_by("chmod +x /usr/bin/nxagent"),
+    server("folder of X sockets is closed", SOFTWARE, "install -d -m 700 /tmp/.X11-unix").repaired_by("chmod 1777 /tmp/.X11-unix"),
+    server("desktop lacks a library", Listed("the program"), "mv /usr/lib/*/libXaw.so.7 /root")
+        .repaired_by("rm /root/libXaw.so.7; ldconfig"),
     server("/tmp is closed", SOFTWARE, "chmod 755 /tmp").repaired_by("chmod 1777 /tmp"),
     server("login script needs a terminal", Listed("login files"), "echo '[ -t 0 ] || exit 1' >/etc/profile.d/record.sh"),
 
@@ -173,6 +196,21 @@ pub(super) const FAULTS: &[Fault] = &[
         each_user!("for _ in $(seq 20); do setpriv --reuid $user setsid --fork sleep infinity >/dev/null 2>&1; done"),
     )),
 
+    // The user's files and computer
+    server("profile sources a missing file under set -e", Listed("login files"),
+        each_user!("echo 'set -e; . /opt/modules/init.sh' >/home/$user/.profile")),
+    server("profile loads a missing Perl module", Listed("login files"),
+        each_user!("echo export PERL5OPT=-Mlocal::lib >>/home/$user/.profile")),
+    server("profile names the console's X authority", Listed("login files"),
+        each_user!("echo export XAUTHORITY=/run/user/1000/gdm/Xauthority >>/home/$user/.profile")),
+    server(".x2go is a file", Listed("~/.x2go"), each_user!("install -o $user /dev/null /home/$user/.x2go")),
+    on(CLIENT, "hotel blocks SSH to the server", NETWORK, reject_own!("ip daddr s1")).repaired_by(OPEN_FIREWALL),
+    on(CLIENT, "virus scanner blocks local tunnels", Listed("the user's computer"), reject_own!("oifname lo"))
+        .repaired_by(OPEN_FIREWALL),
+    on(CLIENT, "client has an old address of the server", Listed("the server's name"), "
+        sed 's/^[^ \t]*\\([ \t]s1\\b\\)/127.0.0.9\\1/' /etc/hosts >/run/hosts; mount --bind /run/hosts /etc/hosts")
+        .repaired_by("umount /etc/hosts"),
+
     // The broker
     broker("users have no shell on the broker", Named("runs no commands"), each_user!("usermod -s /usr/sbin/nologin $user")),
     broker("users are not in the broker's group", Named("x2gobroker-users"), "gpasswd -M '' x2gobroker-users"),
@@ -181,6 +219,6 @@ pub(super) const FAULTS: &[Fault] = &[
     broker("authservice is masked", Named("authservice"), "systemctl mask --runtime --now x2gobroker-authservice.socket x2gobroker-authservice")
         .repaired_by("systemctl unmask --runtime x2gobroker-authservice.socket x2gobroker-authservice; systemctl start x2gobroker-authservice"),
     broker("another password on the broker", Invisible("Not checked: passwords"), each_user!("echo $user:older | chpasswd")),
-    on(Place::Firewall(BROKER), "firewall closes the broker", Invisible("reaches the broker"), reject!("22, 8080, 8443"))
+    on(Place::Namespace(BROKER), "firewall closes the broker", Invisible("reaches the broker"), reject!("22, 8080, 8443"))
         .repaired_by(OPEN_FIREWALL),
 ];

@@ -21,8 +21,19 @@ pub(super) enum Way {
 /// Dropping it ends the client.
 pub(super) struct Attempt<'a> {
     pub(super) has_desktop: bool,
-    _client: Option<Desktop<'a>>,
+    client: Option<Desktop<'a>>,
     _tab: Option<Tab>,
+}
+
+impl Attempt<'_> {
+    /// Returns whether X2Go Client's nxproxy has had a picture. None for a browser.
+    pub(super) fn had_picture(&self) -> Option<bool> {
+        let lines = self
+            .client
+            .as_ref()?
+            .log_lines(&["Established X server connection"]);
+        Some(!lines.is_empty())
+    }
 }
 
 impl Way {
@@ -68,7 +79,7 @@ pub(super) fn log_in<'a>(lab: &'a Lab, user: &str, way: Way) -> Attempt<'a> {
             let tab = Tab::open(lab, BROKER, user, &format!("profile={}", way.profile()));
             return Attempt {
                 has_desktop: wait_for_desktop(&mut || tab.is_closed()),
-                _client: None,
+                client: None,
                 _tab: Some(tab),
             };
         }
@@ -84,7 +95,7 @@ pub(super) fn log_in<'a>(lab: &'a Lab, user: &str, way: Way) -> Attempt<'a> {
         && wait_for_desktop(&mut || client.has_failed());
     Attempt {
         has_desktop,
-        _client: Some(client),
+        client: Some(client),
         _tab: None,
     }
 }
