@@ -287,6 +287,7 @@ fn judge(fault: &Fault, trials: &[Trial]) -> Vec<String> {
             (false, _) if after.verdict == "works" => {
                 Some(("it works, but the login has failed", after))
             }
+            (false, _) if after.text.contains(" hangs") => Some(("no session hangs", after)),
             (false, _) if !after.has_stage(*stage) => Some(("the stage is wrong", after)),
             (false, Expectation::Listed(words))
                 if after.verdict != "fails" && !after.text.contains(words) =>
