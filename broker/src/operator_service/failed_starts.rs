@@ -86,7 +86,8 @@ impl Shortfall {
                 "journalctl -t sshd -t sshd-session --since -1h",
             ),
         };
-        let (hint, suspects) = (self.hint, self.stage.suspects());
+        let hint = self.hint;
+        let suspects = self.stage.suspects();
         StepResult {
             remedy: format!(
                 "{hint}the user may have {innocent}; otherwise look at {credentials}{suspects}; on {server}, see: {log}"
