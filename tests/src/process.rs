@@ -238,7 +238,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("{}", self.diagnostics());
+            eprintln!("{}", self.diagnostics());
         }
         if self.poll().is_none() {
             // An error means that the process is already gone. A wrapper can outlive its child, so

@@ -81,8 +81,8 @@ impl<'a> Host<'a> {
         );
 
         for user in [first, second] {
-            let steps = self.shell(&format!("x2gobrokerctl check-login '{user}'"));
-            assert!(steps.contains(" can use "), "{steps}");
+            // The farm learns of a picture up to a second after the client.
+            self.wait_for(&format!("x2gobrokerctl check-login '{user}'"), " can use ");
             self.shell(&format!("echo exit >/srv/probe/$(id -u '{user}')/ask"));
         }
         self.wait_for(
