@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker::farm::names::first_names;
 use broker::operator_service::summary;
 use broker::operator_service::text::{
     ago, client, details, hang, is_found_by, remaining, session_need, user_load,
@@ -123,7 +124,9 @@ fn authors_of_drains(servers: &[Server]) -> String {
             .or_default()
             .push(&server.node);
     }
-    let line = |(by, nodes): (&str, Vec<&str>)| format!("Drained by {by}: {}\n", nodes.join(", "));
+    let line = |(by, nodes): (&str, Vec<&str>)| {
+        format!("Drained by {by}: {}\n", first_names(nodes.into_iter()))
+    };
     drained.into_iter().map(line).collect()
 }
 

@@ -182,7 +182,7 @@ fn is_full(name: &NodeId) -> bool {
 }
 
 /// Returns the first names, and the number of the others.
-pub(crate) fn first_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+pub fn first_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let n_others = names.len().saturating_sub(MAX_NAMES);
     let first: Vec<&str> = names.take(MAX_NAMES).collect();
     match n_others {
