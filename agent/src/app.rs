@@ -179,7 +179,9 @@ impl App {
             ),
         );
         if config.file.check_session_owners {
-            let observing = attempts::observe(inventory.clone());
+            let tasks = config.task_socket.as_ref();
+            let logins = tasks.map(|socket| socket.with_file_name(attempts::LOGINS_SOCKET));
+            let observing = attempts::observe(inventory.clone(), logins);
             let stop = rest.stop_token();
             rest.add("stages of attempts", async move {
                 stop.run_until_cancelled(observing).await;

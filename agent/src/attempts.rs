@@ -1,31 +1,42 @@
-//! Asks the kernel how far the attempts of users get: whether sshd has let them in, and whether x2goagent has a client.
+//! Observes how far the attempts of users get: whether sshd has let them in, and whether x2goagent has a client.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use proto::{AttemptStage, Username};
-use runtime::procfs::{self, TICK};
-use rustix::time::{ClockId, clock_gettime};
+use runtime::{DAY, LogLimit};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::UnixStream;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::host::{self, sockets};
 use crate::inventory::Inventory;
 
-/// Never returns.
-pub(crate) async fn observe(inventory: Inventory) {
+/// Never returns. `logins` is the socket of `x2gobroker-logins.socket`, if systemd runs this agent.
+pub(crate) async fn observe(inventory: Inventory, logins: Option<PathBuf>) {
     if let Err(error) = sockets::tcp_ports() {
         tracing::warn!(%error, "the kernel lists no TCP sockets, so each session is assumed to have a picture");
         return std::future::pending().await;
     }
     inventory.see_connections(&BTreeSet::new());
-    // The name service may hang, and must not hide a picture.
-    tokio::join!(watch_logins(&inventory), watch_pictures(&inventory));
+    let of_logins = async {
+        if let Some(socket) = logins {
+            watch_logins(&inventory, &socket).await;
+        }
+    };
+    tokio::join!(of_logins, watch_pictures(&inventory));
 }
 
 async fn watch_pictures(inventory: &Inventory) {
+    let mut snapshots = inventory.snapshots();
     loop {
-        wait_for(inventory, AttemptStage::Started).await;
+        let is_awaited = |stage: &AttemptStage| *stage == AttemptStage::Started;
+        let awaited = snapshots.wait_for(|now| now.starts.under_way.values().any(is_awaited));
+        // It fails only without an inventory.
+        drop(awaited.await);
         if let Ok(Ok(ports)) = spawn_blocking(sockets::connected_tcp_ports).await {
             inventory.see_connections(&ports);
         }
@@ -33,67 +44,38 @@ async fn watch_pictures(inventory: &Inventory) {
     }
 }
 
-async fn watch_logins(inventory: &Inventory) {
-    let mut uids = BTreeMap::<Username, Option<u32>>::new();
+async fn watch_logins(inventory: &Inventory, socket: &Path) {
+    static LINES: LogLimit<()> = LogLimit::new(DAY);
     loop {
-        wait_for(inventory, AttemptStage::Sent).await;
-        sleep(LOGIN_PAUSE).await;
-        let awaited = BTreeMap::from_iter(inventory.awaited_logins());
-        uids.retain(|user, _| awaited.contains_key(user));
-        for user in awaited.keys() {
-            if !uids.contains_key(user) {
-                let name = user.clone();
-                let uid = host::ask(move || host::uid_of(&name)).await;
-                uids.insert(user.clone(), uid.flatten());
-            }
+        let Err(error) = follow_logins(inventory, socket).await;
+        inventory.set_sees_logins(false);
+        if LINES.record(()).is_some() {
+            tracing::warn!(%error, socket = %socket.display(), "logins at sshd can't be seen, so failed attempts may lack a stage");
         }
-        let wanted = BTreeSet::from_iter(uids.values().flatten().copied());
-        let logins = spawn_blocking(move || last_logins(&wanted))
-            .await
-            .ok()
-            .flatten();
-        for (user, since) in &awaited {
-            let last = || logins.as_ref()?.get(&(*uids.get(user)?)?);
-            if last().is_some_and(|last| last >= since) {
-                inventory.see_login(user);
-            }
-        }
+        sleep(RETRY).await;
     }
 }
 
-async fn wait_for(inventory: &Inventory, stage: AttemptStage) {
-    let mut snapshots = inventory.snapshots();
-    let reached = snapshots.wait_for(|now| now.starts.under_way.values().any(|it| *it == stage));
-    // It fails only without an inventory.
-    drop(reached.await);
-}
-
-/// Returns when sshd has last started a process for each of these user IDs that has one. Blocks.
-fn last_logins(uids: &BTreeSet<u32>) -> Option<BTreeMap<u32, Instant>> {
-    let uptime = Duration::try_from(clock_gettime(ClockId::Boottime)).ok()?;
-    let now = tokio::time::Instant::now().into_std();
-    let mut logins = BTreeMap::new();
-    for process in procfs::processes().ok()? {
-        let login = || {
-            let uid = process.owner().filter(|uid| uids.contains(uid))?;
-            let stat = process
-                .stat()
-                .filter(|stat| SSHD.contains(&stat.name.as_str()))?;
-            // The kernel rounds the start of a process down.
-            let age = uptime.saturating_sub(stat.started + TICK);
-            Some((uid, now.checked_sub(age)?))
-        };
-        if let Some((uid, started)) = login() {
-            let last = logins.entry(uid).or_insert(started);
-            *last = started.max(*last);
+/// Reads the lines of `deploy/x2goserver/follow-logins`.
+async fn follow_logins(inventory: &Inventory, socket: &Path) -> io::Result<!> {
+    let mut lines = BufReader::new(UnixStream::connect(socket).await?).split(b'\n');
+    while let Some(line) = lines.next_segment().await? {
+        // sshd logs the name as the user has typed it.
+        if inventory.awaits_login()
+            && let Ok(typed) = Username::parse(&String::from_utf8_lossy(&line))
+        {
+            inventory.see_login(&typed);
+            if let Some(account) = host::account_name(&typed).await {
+                inventory.see_login(&account);
+            }
         }
+        inventory.set_sees_logins(true);
     }
-    Some(logins)
+    Err(io::ErrorKind::UnexpectedEof.into())
 }
 
-/// The second is the name since OpenSSH 9.8.
-const SSHD: [&str; 2] = ["sshd", "sshd-session"];
+/// The name of the socket, beside that for tasks.
+pub(crate) const LOGINS_SOCKET: &str = "x2gobroker-logins.sock";
 /// Even a desktop that fails at once has its picture for a second, until x2goserver's scripts have run.
 const PICTURE_PAUSE: Duration = Duration::from_millis(250);
-/// X2Go Client stays logged in while it shows an error.
-const LOGIN_PAUSE: Duration = Duration::from_millis(500);
+const RETRY: Duration = Duration::from_secs(10);

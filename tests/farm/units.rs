@@ -17,7 +17,7 @@ const AUTHSERVICE: &str = "x2gobroker-authservice.service";
 pub(crate) const AGENT: &str = "x2gobroker-agentd.service";
 const TASKS: &str = "x2gobroker-task.socket";
 const GATEWAY: &str = "x2gobroker-gateway.service";
-const UNITS: [&str; 15] = [
+const UNITS: [&str; 17] = [
     DAEMON,
     AUTHSERVICE,
     AGENT,
@@ -27,6 +27,8 @@ const UNITS: [&str; 15] = [
     "x2gobroker-daemon-sshd.path",
     "x2gobroker-daemon-sshd.service",
     "x2gobroker-loadchecker.socket",
+    "x2gobroker-logins.socket",
+    "x2gobroker-logins@.service",
     "x2gobroker-sshd-settings.path",
     "x2gobroker-sshd-settings.service",
     TASKS,
@@ -361,6 +363,10 @@ pub(crate) fn install_units(lab: &Lab, host: HostName) {
     let path = format!("{FOLDER}/x2gobroker-xpra-.service.d/xpra-login.conf");
     lab.write(host, "root", &path, &deployed("systemd", "xpra-login.conf"))
         .unwrap();
+    let path = "/usr/lib/x2gobroker/follow-logins";
+    lab.write(host, "root", path, &deployed("x2goserver", "follow-logins"))
+        .unwrap();
+    lab.exec(host, "root", &["chmod", "755", path]).unwrap();
     let pam = deployed("pam.d", "x2gobroker-xpra");
     lab.write(host, "root", "/usr/lib/pam.d/x2gobroker-xpra", &pam)
         .unwrap();

@@ -155,10 +155,7 @@ impl<'a> Farm<'a> {
             let is_invisible = matches!(fault.expectation, Expectation::Invisible(_));
             let is_settled =
                 has_desktop == (after.verdict == "works") || (is_invisible && !has_desktop);
-            // Where a check names the cause, sshd can end a login before the agent has seen it.
-            if before.verdict != "fails" {
-                stage = self.true_stage(user, &login);
-            }
+            stage = self.true_stage(user, &login);
             Progress::when(is_settled && after.has_stage(stage), String::new)
         });
         Trial {

@@ -347,9 +347,19 @@ impl Inventory {
         }
     }
 
-    /// Returns the users who have not logged in since they were sent here, each with that time.
-    pub(crate) fn awaited_logins(&self) -> Vec<(Username, std::time::Instant)> {
-        self.lock().0.awaited_logins()
+    /// Returns whether somebody has not logged in since they were sent here.
+    pub(crate) fn awaits_login(&self) -> bool {
+        self.lock().0.awaits_login()
+    }
+
+    /// Returns whether x2goagent waits for the client of this session.
+    pub(crate) fn awaits_picture(&self, session: &SessionId) -> bool {
+        self.lock().0.awaits_picture(session)
+    }
+
+    /// Notes whether logins at sshd are reported.
+    pub(crate) fn set_sees_logins(&self, sees_logins: bool) {
+        self.lock().0.set_sees_logins(sees_logins);
     }
 
     /// Notes that sshd has let a user in.

@@ -48,6 +48,8 @@ pub(super) struct State {
     /// users resume.
     offered: BTreeMap<Username, Reservation>,
     calls: Calls<Claims>,
+    /// Whether sshd reports its logins.
+    sees_logins: bool,
     /// What became of the users who were admitted.
     pub(super) starts: Starts,
     /// The profiles of the sessions that have used a reservation, also one of an earlier agent process.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use proto::SessionId;
 use proto::v1::ClientKind;
-use proto::{AttemptStage, SessionId};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -54,14 +54,10 @@ fn listening(by_socket: &SessionSockets) -> Option<BTreeMap<SessionId, ClientKin
 /// Returns those of these sessions whose display does not answer.
 pub(super) async fn hung(inventory: &Inventory, ids: &[String]) -> Vec<String> {
     let mut greetings = JoinSet::new();
-    let snapshot = inventory.snapshot();
     let records = BTreeSet::from_iter(ids)
         .into_iter()
         .filter_map(|id| inventory.record(&SessionId::parse(id).ok()?))
-        // x2goagent answers nobody while it waits for its client.
-        .filter(|record| {
-            snapshot.starts.under_way.get(&record.user) != Some(&AttemptStage::Started)
-        });
+        .filter(|record| !inventory.awaits_picture(&record.id));
     for record in records {
         greetings.spawn(async move {
             let answer = timeout(ANSWER_TIMEOUT, greet(record.display)).await;

@@ -1,4 +1,4 @@
-//! Follows each attempt through its stages, with what the kernel has shown.
+//! Follows each attempt through its stages, with what the kernel and sshd have shown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -12,19 +12,17 @@ use super::{Now, Reservation, State};
 impl State {
     /// Returns the stage of a user who has just been admitted.
     pub(super) fn first_stage(&self) -> AttemptStage {
-        if self.starts.is_observed {
+        if self.sees_logins {
             AttemptStage::Sent
         } else {
             AttemptStage::Unspecified
         }
     }
 
-    /// Returns the users who have not logged in since they were sent here, each with that time.
-    pub(in crate::inventory) fn awaited_logins(&self) -> Vec<(Username, Instant)> {
-        let all = self.reservations.iter().chain(&self.offered);
-        let sent = all.filter(|(_, place)| place.stage == AttemptStage::Sent);
-        sent.filter_map(|(user, place)| Some((user.clone(), place.awaited_since?)))
-            .collect()
+    /// Returns whether somebody has not logged in since they were sent here.
+    pub(in crate::inventory) fn awaits_login(&self) -> bool {
+        let mut all = self.reservations.values().chain(self.offered.values());
+        all.any(|place| place.stage == AttemptStage::Sent)
     }
 
     pub(in crate::inventory) fn see_login(&mut self, user: &Username) {
@@ -34,7 +32,24 @@ impl State {
         }
     }
 
-    /// Takes the local ports of all TCP connections. From the first call on, attempts have stages.
+    /// Notes whether logins at sshd are reported. If not, nobody can be said to have missed one.
+    pub(in crate::inventory) fn set_sees_logins(&mut self, sees_logins: bool) {
+        self.sees_logins = sees_logins;
+        let all = self
+            .reservations
+            .values_mut()
+            .chain(self.offered.values_mut());
+        for place in all.filter(|place| !sees_logins && place.stage == AttemptStage::Sent) {
+            place.stage = AttemptStage::Unspecified;
+        }
+    }
+
+    /// Returns whether x2goagent waits for the client of this session. It answers no program meanwhile.
+    pub(in crate::inventory) fn awaits_picture(&self, session: &SessionId) -> bool {
+        self.starts.awaits_picture(session)
+    }
+
+    /// Takes the local ports of all TCP connections. From the first call on, sessions wait for their pictures.
     pub(in crate::inventory) fn see_connections(&mut self, ports: &BTreeSet<u16>, now: Instant) {
         let has_client = |id: &SessionId| {
             let entry = self.sessions.get(id);

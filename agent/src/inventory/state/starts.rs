@@ -114,6 +114,11 @@ impl Starts {
         }
     }
 
+    pub(super) fn awaits_picture(&self, id: &SessionId) -> bool {
+        let young = self.young.get(id);
+        young.is_some_and(|(start, _)| start.stage == AttemptStage::Started)
+    }
+
     /// Returns the users whose sessions wait for a picture.
     pub(super) fn without_picture(&self) -> impl Iterator<Item = (&Username, AttemptStage)> {
         let starts = self.young.values().map(|(start, _)| start);

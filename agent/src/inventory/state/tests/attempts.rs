@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use proto::AttemptStage::{self, Connected, LoggedIn, Sent, Started};
+use proto::AttemptStage::{self, Connected, LoggedIn, Sent, Started, Unspecified};
 
 use super::super::admission::Verdict;
 use super::{Fixture, running, suspended, user};
@@ -9,10 +9,12 @@ use super::{Fixture, running, suspended, user};
 fn after(words: &str) -> Fixture {
     let mut fixture = Fixture::ready();
     let port = u16::try_from(running("alice").graphics_port).unwrap();
-    for word in "look".split(' ').chain(words.split(' ')) {
+    for word in "look journal".split(' ').chain(words.split(' ')) {
         let now = fixture.now().instant;
         match word {
             "admit" => assert!(!matches!(fixture.admit("alice"), Verdict::Refused(_))),
+            "journal" => fixture.state.set_sees_logins(true),
+            "no-journal" => fixture.state.set_sees_logins(false),
             "ssh" => fixture.state.see_login(&user("alice")),
             "run" => fixture.read(&[running("alice")]),
             "suspend" => fixture.read(&[suspended("alice")]),
@@ -37,6 +39,8 @@ fn start_has_the_last_stage_that_was_seen() {
     for (words, expected) in [
         ("admit", [Some(Sent), None]),
         ("admit 60", [None, Some(Sent)]),
+        ("no-journal admit 60", [None, Some(Unspecified)]),
+        ("admit no-journal journal 60", [None, Some(Unspecified)]),
         ("admit ssh", [Some(LoggedIn), None]),
         ("admit ssh 60", [None, Some(LoggedIn)]),
         ("admit ssh run 30 look", [Some(Started), None]),
