@@ -9,7 +9,7 @@ use std::{env, fs};
 use protox::Compiler;
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "x2go/broker/v1/agent.proto",
     "x2go/broker/v1/authservice.proto",
     "x2go/broker/v1/ca.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 14] = [
     "x2go/broker/v1/gossip.proto",
     "x2go/broker/v1/login_proof.proto",
     "x2go/broker/v1/peer.proto",
+    "x2go/broker/v1/policy.proto",
     "x2go/broker/v1/problem.proto",
     "x2go/broker/v1/replica.proto",
     "x2go/broker/v1/screen.proto",

@@ -33,7 +33,7 @@ use crate::check::{self, Server};
 use crate::config::{Config, Expiry};
 use crate::expiry::forgotten::Forgotten;
 use crate::expiry::idle::IdleSessions;
-use crate::expiry::{disconnected, drain_warnings, evacuation};
+use crate::expiry::{applied, disconnected, drain_warnings, evacuation};
 use crate::host::load::users::UserMeter;
 use crate::host::load::{LoadMonitor, SampleReader};
 use crate::inventory::{Inventory, SessionDatabase};
@@ -45,6 +45,8 @@ use crate::notices::file::NoticeFile;
 use crate::notices::program::NoticeProgram;
 use crate::operations::{ACT_TIMEOUT, Operations};
 use crate::queue::Queue;
+use crate::rules::keeper::RuleKeeper;
+use crate::rules::reload::Reloader;
 use crate::service::displays::report_clients;
 use crate::service::farm_sessions::FarmSessions;
 use crate::service::local_starts::{self, LocalStarts};
@@ -69,20 +71,21 @@ pub struct App {
 }
 
 impl App {
-    /// Opens the port for other members, and adds all parts. `warnings` are about the configuration.
+    /// Opens the port for other members, and adds all parts. `warnings` are about the configuration in `path`.
     pub async fn build(
+        path: PathBuf,
         config: Config,
         warnings: Vec<Problem>,
         clock: Clock,
     ) -> anyhow::Result<Self> {
         let mut serving = Parts::default();
         let mut rest = Parts::default();
-        ignore_hangups(&mut rest)?;
+        let hangups = signal(SignalKind::hangup()).context("can't install a signal handler")?;
         let (mesh, listener, gossip_transport) =
             Mesh::open(mesh_setup(&config), clock.clone(), &mut rest).await?;
         let node = config.node.clone();
         let board = Board::new(node.as_str(), clock.clone());
-        board.report("configuration", warnings);
+        board.report(Reloader::CHECK, warnings);
 
         let database = SessionDatabase::new(config.session_database.clone());
         let (inventory, mut poller) = Inventory::build(
@@ -104,6 +107,18 @@ impl App {
             let _ended_or_panicked = spawn_blocking(move || poller.run(&stop)).await;
         });
         rest.add("inventory", inventory.clone().run(rest.stop_token()));
+        let (published, current) = tokio::sync::watch::channel(Arc::new(config.clone()));
+        let reloader = Reloader {
+            path,
+            at_start: config.clone(),
+            published,
+            labels: mesh.labels.clone(),
+            inventory: inventory.clone(),
+            board: board.clone(),
+        };
+        add_endless(&mut rest, "reloading", reloader.run(hangups));
+        let rules = RuleKeeper::open(current, &mesh, board.clone(), clock.clone());
+        add_endless(&mut rest, "rules", Arc::clone(&rules).run());
         let usage = UsageLog::open(node.clone(), &config.file.state_directory, clock.clone());
         let history = Arc::clone(&usage.history);
         rest.add(
@@ -133,13 +148,14 @@ impl App {
             .clone()
             .watch(inventory.clone(), board.clone(), rest.stop_token());
         rest.add("steps of a login", watching);
-        let server = Server::new(
+        let mut server = Server::new(
             config.clone(),
             clock.clone(),
             shim.clone(),
             Some(keys.clone()),
             Handle::current(),
         );
+        server.rules = rules.watch();
         let (found, browser_sshd) =
             tokio::sync::watch::channel(check::browsers::access(&steps, false));
         rest.add(
@@ -182,43 +198,31 @@ impl App {
             let tasks = config.task_socket.as_ref();
             let logins = tasks.map(|socket| socket.with_file_name(attempts::LOGINS_SOCKET));
             let observing = attempts::observe(inventory.clone(), logins);
-            let stop = rest.stop_token();
-            rest.add("stages of attempts", async move {
-                stop.run_until_cancelled(observing).await;
-            });
+            add_endless(&mut rest, "stages of attempts", observing);
         }
         let correcting = disconnected::run(inventory.clone(), shim.clone());
-        let stop = rest.stop_token();
-        rest.add("disconnected sessions", async move {
-            stop.run_until_cancelled(correcting).await;
-        });
+        add_endless(&mut rest, "disconnected sessions", correcting);
         let (listed_names, logins) = ListedNames::new(&config);
         rest.add(
             "names in the configuration",
             listed_names.run(rest.stop_token()),
         );
-        if config.suspended_limits.shortest().is_some() {
-            let forgotten = Forgotten {
-                limits: config.suspended_limits.clone(),
-                inventory: inventory.clone(),
-                operations: operations.clone(),
-                clock: clock.clone(),
-            };
-            rest.add("forgotten sessions", forgotten.run(rest.stop_token()));
-        }
-        if config.idle_limits.shortest().is_some() {
-            let idle = IdleSessions {
-                limits: config.idle_limits.clone(),
-                inventory: inventory.clone(),
-                operations: operations.clone(),
-                shim: shim.clone(),
-                clock: clock.clone(),
-            };
-            let stop = rest.stop_token();
-            rest.add("idle sessions", async move {
-                stop.run_until_cancelled(idle.run()).await;
-            });
-        }
+        let applying = applied::run(rules.watch(), inventory.clone());
+        add_endless(&mut rest, "limits of sessions", applying);
+        let forgotten = Forgotten {
+            rules: rules.watch(),
+            inventory: inventory.clone(),
+            operations: operations.clone(),
+            clock: clock.clone(),
+        };
+        rest.add("forgotten sessions", forgotten.run(rest.stop_token()));
+        let idle = IdleSessions {
+            inventory: inventory.clone(),
+            operations: operations.clone(),
+            shim: shim.clone(),
+            clock: clock.clone(),
+        };
+        add_endless(&mut rest, "idle sessions", idle.run());
         let proofs = Arc::new(LoginProofs::new(
             config.file.require_login_proof,
             logins,
@@ -250,17 +254,12 @@ impl App {
             queue,
             operations,
             desktops,
-            limited_profiles: config.suspended_limits.profiles(),
-            idle_limited_profiles: config.idle_limits.profiles(),
+            rules,
             keys: keys.clone(),
             browser_sshd,
             members: mesh.members.clone(),
             board,
             proofs,
-            staff_groups: proto::v1::StaffGroups {
-                operators: config.file.operators.clone(),
-                help_desk: config.file.help_desk.clone(),
-            },
             xpra,
             clock: clock.clone(),
             history,
@@ -383,10 +382,7 @@ fn add_watchdog(parts: &mut Parts, inventory: &Inventory, queue: &Arc<Mutex<Queu
         inventory.wait_for_lock();
         drop(locked(&queue));
     });
-    let stop = parts.stop_token();
-    parts.add("watchdog", async move {
-        stop.run_until_cancelled(feeding).await;
-    });
+    add_endless(parts, "watchdog", feeding);
 }
 
 /// Adds the tasks that tell users of drains and crashes, and deliver and store all notices.
@@ -416,10 +412,7 @@ fn add_notices(
     };
     parts.add("notice program", program.run(parts.stop_token()));
     let reporting = crashes::report(inventory.clone(), shim.clone());
-    let stop = parts.stop_token();
-    parts.add("crashed sessions", async move {
-        stop.run_until_cancelled(reporting).await;
-    });
+    add_endless(parts, "crashed sessions", reporting);
     let warning = drain_warnings::run(inventory.clone(), clock.clone(), parts.stop_token());
     parts.add("warnings of drains", warning);
     parts.add(
@@ -429,18 +422,16 @@ fn add_notices(
     desktops
 }
 
-/// Keeps SIGHUP from ending the process.
-fn ignore_hangups(parts: &mut Parts) -> anyhow::Result<()> {
-    let mut hangups = signal(SignalKind::hangup()).context("can't install a signal handler")?;
+/// Adds a task that never returns, and has nothing to finish.
+fn add_endless(
+    parts: &mut Parts,
+    name: &'static str,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
     let stop = parts.stop_token();
-    parts.add("signals", async move {
-        while let Some(Some(())) = stop.run_until_cancelled(hangups.recv()).await {
-            tracing::info!(
-                "SIGHUP ignored: certificates reload automatically, other changes need a restart"
-            );
-        }
+    parts.add(name, async move {
+        stop.run_until_cancelled(task).await;
     });
-    Ok(())
 }
 
 fn mesh_setup(config: &Config) -> MeshSetup {

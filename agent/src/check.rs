@@ -8,6 +8,7 @@ mod x2goserver;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use gossip::{SeedCheck, all_seeds, rename_problem};
 use nix::errno::Errno;
@@ -20,6 +21,7 @@ use runtime::{
     hidden_units,
 };
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +32,7 @@ use crate::inventory::{Backend, Inventory, PostgresDatabase, PostgresError};
 use crate::keys::Keys;
 use crate::keys::sshd_settings;
 use crate::provision::tuning;
+use crate::rules::{Rules, RulesWatch};
 use crate::shim_client::{ShimClient, ShimError};
 use crate::steps::Steps;
 
@@ -42,6 +45,8 @@ pub(crate) struct Server {
     /// The temporary keys of a running agent.
     pub(crate) keys: Option<Keys>,
     pub(crate) runtime: Handle,
+    /// Only a running agent has those of the brokers.
+    pub(crate) rules: RulesWatch,
     seeds: SeedCheck,
     /// The name that the host should have.
     host_name: Option<NodeId>,
@@ -65,6 +70,7 @@ impl Server {
             Some(_) => host::name(),
         };
         Self {
+            rules: watch::channel(Arc::new(Rules::new(&config, &[]))).1,
             host_name,
             config,
             clock,
@@ -243,7 +249,8 @@ fn missing_socket(path: &Path) -> Option<Problem> {
 
 /// Checks that the groups in the configuration exist.
 fn groups(server: &Server) -> Vec<Problem> {
-    listed_names::missing_groups(&server.config)
+    let rules = Arc::clone(&server.rules.borrow());
+    listed_names::missing_groups(&server.config.file, &rules)
 }
 
 fn certificate(server: &Server) -> Vec<Problem> {

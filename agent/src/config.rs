@@ -75,6 +75,18 @@ pub enum ConfigError {
     Invalid { problems: Problems },
 }
 
+impl ConfigError {
+    pub(crate) fn in_one_line(&self) -> String {
+        one_line(&runtime::chain_text(self))
+    }
+}
+
+/// Joins the lines of an error. Syntax errors also have lines that only draw a frame and a marker.
+pub(crate) fn one_line(error: &str) -> String {
+    let has_content = |line: &&str| !line.chars().all(|c| "|^ ".contains(c));
+    Vec::from_iter(error.lines().map(str::trim).filter(has_content)).join("; ")
+}
+
 /// All problems of a configuration, each with its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problems(Vec<String>);
@@ -277,9 +289,8 @@ impl RawConfig {
     fn idle_limits(&self, problems: &mut Problems) -> SessionLimits {
         let mut limits = SessionLimits::default();
         if let Some(text) = &self.idle_session_limit {
-            limits.usual = problems
-                .catch("idle_session_limit", parse_limit(text))
-                .flatten();
+            let limit = problems.catch("idle_session_limit", parse_limit(text));
+            limits.usual = limit.map(|limit| limit.unwrap_or(SessionLimits::OFF));
         }
         for (whose, text) in &self.idle_session_limits {
             let added = parse_limit(text).and_then(|limit| limits.add(whose, limit));
@@ -290,21 +301,13 @@ impl RawConfig {
 
     fn suspended_limits(&self, problems: &mut Problems) -> SessionLimits {
         let mut limits = SessionLimits::default();
-        for (key, text, limit) in [
-            (
-                "suspended_session_limit",
-                &self.suspended_session_limit,
-                &mut limits.usual,
-            ),
-            (
-                "suspended_session_limit_if_full",
-                &self.suspended_session_limit_if_full,
-                &mut limits.if_full,
-            ),
-        ] {
-            if let Some(text) = text {
-                *limit = problems.catch(key, parse_limit(text)).flatten();
-            }
+        if let Some(text) = &self.suspended_session_limit {
+            let limit = problems.catch("suspended_session_limit", parse_limit(text));
+            limits.usual = limit.map(|limit| limit.unwrap_or(SessionLimits::OFF));
+        }
+        if let Some(text) = &self.suspended_session_limit_if_full {
+            let limit = problems.catch("suspended_session_limit_if_full", parse_limit(text));
+            limits.if_full = limit.flatten();
         }
         let notice = &self.suspended_session_notice;
         let notice = parse_duration(notice).ok_or_else(|| format!("{notice:?} {NO_DURATION}"));

@@ -34,6 +34,7 @@ pub mod notices;
 pub mod operations;
 mod provision;
 pub mod queue;
+mod rules;
 pub mod service;
 pub mod shim_client;
 mod steps;

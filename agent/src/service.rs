@@ -44,6 +44,7 @@ use crate::keys::Keys;
 use crate::notices::desktops::Desktops;
 use crate::operations::Operations;
 use crate::queue::Queue;
+use crate::rules::keeper::RuleKeeper;
 use crate::steps::{Steps, lacks_account};
 use crate::usage::History;
 use runtime::{Board, Clock, LogLimit};
@@ -60,10 +61,7 @@ pub struct AgentService {
     pub(crate) queue: Arc<Mutex<Queue>>,
     pub(crate) operations: Operations,
     pub(crate) desktops: Desktops,
-    /// The profiles that `suspended_session_limits` names. Only brokers know whether they exist.
-    pub(crate) limited_profiles: Vec<String>,
-    /// The same for `idle_session_limits`.
-    pub(crate) idle_limited_profiles: Vec<String>,
+    pub(crate) rules: Arc<RuleKeeper>,
     /// Temporary keys.
     pub(crate) keys: Keys,
     /// Whether and how this server can show desktops in browsers.
@@ -74,8 +72,6 @@ pub struct AgentService {
     pub(crate) board: Board,
     /// Verifies that users have logged in.
     pub(crate) proofs: Arc<LoginProofs>,
-    /// The groups whose members may give orders on the page of a broker.
-    pub(crate) staff_groups: v1::StaffGroups,
     pub(crate) xpra: XpraStarter,
     pub(crate) clock: Clock,
     pub(crate) history: Arc<History>,
@@ -251,6 +247,24 @@ impl AgentService {
             .map_err(ServiceError::Usage)
     }
 
+    async fn try_set_policy(
+        &self,
+        request: Request<v1::SetPolicyRequest>,
+    ) -> Result<(), ServiceError> {
+        // One at a time, since logins need threads, too. The semaphore is never closed.
+        static SAVING: Semaphore = Semaphore::const_new(1);
+        authorise(request.extensions(), Rpc::SetPolicy)?;
+        let Some(signed) = request.into_inner().policy else {
+            return Ok(());
+        };
+        let (permit, rules) = (SAVING.acquire().await, Arc::clone(&self.rules));
+        let accepting = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            rules.accept(signed)
+        });
+        Ok(accepting.await.map_err(|_ended| ServiceError::Stopping)??)
+    }
+
     async fn try_status(
         &self,
         request: &Request<v1::StatusRequest>,
@@ -269,6 +283,7 @@ impl AgentService {
             reserved_users: users_to_wire(&snapshot.reserved),
             installs_keys: keys.installs,
             temporary_keys: keys.n_keys,
+            rules: self.rules.rules().describe(),
             gossip_percent: u32::try_from(gossip_percent).unwrap_or(u32::MAX),
         })
     }
@@ -312,6 +327,21 @@ impl v1::agent_server::Agent for AgentService {
         request: Request<v1::SetDrainRequest>,
     ) -> Result<Response<v1::SetDrainResponse>, Status> {
         Ok(Response::new(self.try_set_drain(request).await?))
+    }
+
+    async fn plan_drain(
+        &self,
+        request: Request<v1::PlanDrainRequest>,
+    ) -> Result<Response<v1::SetDrainResponse>, Status> {
+        Ok(Response::new(self.try_plan_drain(request).await?))
+    }
+
+    async fn set_policy(
+        &self,
+        request: Request<v1::SetPolicyRequest>,
+    ) -> Result<Response<v1::SetPolicyResponse>, Status> {
+        self.try_set_policy(request).await?;
+        Ok(Response::new(v1::SetPolicyResponse {}))
     }
 
     async fn suspend(

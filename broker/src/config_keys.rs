@@ -184,8 +184,8 @@ const STATUS: &[KeyDoc] = &[
 
 #[rustfmt::skip]
 const OPERATORS: &[KeyDoc] = &[
-    key("group", "group", "", "Group whose members may view the farm on the operator page and, if passwords are verified with PAM, see its usage, drain servers, send messages, and suspend and end sessions; see also operators in x2gobroker-agentd.toml(5). The operator page is disabled unless this key is set."),
-    key("help-desk-group", "group", "", "Group whose members may view the farm on the operator page, check logins, send messages, and suspend sessions except those of KDrive. They do not see the usage report. See also help_desk in x2gobroker-agentd.toml(5)."),
+    key("group", "group", "", "Group whose members may view the farm on the operator page and, if passwords are verified with PAM, see its usage, drain servers, send messages, and suspend and end sessions. Servers take this name and the next from the brokers; see RULES OF THE FARM in x2gobroker-agentd.toml(5). The operator page is disabled unless this key is set."),
+    key("help-desk-group", "group", "", "Group whose members may view the farm on the operator page, check logins, send messages, and suspend sessions except those of KDrive. They do not see the usage report."),
     key("bind", "[address:]port", "127.0.0.1:7469", "Address of the operator page. The page is served over HTTPS with the broker's HTTPS certificate, except on loopback addresses."),
 ];
 

@@ -5,6 +5,7 @@ pub mod agents;
 pub(crate) mod departed;
 pub(crate) mod ended_logins;
 pub mod failed_starts;
+pub(crate) mod maintenance;
 pub mod names;
 pub mod network;
 pub mod peers;

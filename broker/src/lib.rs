@@ -37,6 +37,7 @@ pub mod live_config;
 pub mod net;
 pub mod operator_service;
 pub mod placement;
+pub mod policy;
 mod previous_release;
 pub mod process;
 pub mod profiles;

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use pki::{PeerIdentity, Role};
 use proto::BrokerUser;
+use proto::NodeId;
 use proto::operator::operator_server::Operator;
 use proto::operator::{
     CheckLoginRequest, CheckLoginResponse, CompareFilesRequest, CompareFilesResponse, ConfigState,
@@ -42,6 +43,7 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use crate::access::ended_logins::LoginEnds;
+use crate::farm::maintenance::closed_profiles;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
@@ -57,7 +59,7 @@ pub use last_attempt::LastAttempt;
 pub use overview::Overview;
 pub use problems::problems_in;
 use report::UnknownServer;
-pub use report::live_state;
+pub use report::{live_state, planned_drain};
 pub use server_state::ServerState;
 pub use summary::summary;
 pub use verdicts::{LoginReport, ProfileVerdict, StepRow, Verdict};
@@ -116,7 +118,20 @@ impl Operator for OperatorService {
         let profiles = request
             .with_profiles
             .then(|| capacity::of_profiles(&farm.feed.view(), &self.logins.profiles()));
+        let closed = request.drain_from.map(|from| {
+            let drained =
+                Vec::from_iter(servers.iter().filter_map(|it| NodeId::parse(&it.node).ok()));
+            let (from, now) = ((from > 0).then_some(from), farm.clock.since_epoch());
+            closed_profiles(
+                &farm.feed.view(),
+                &self.logins.profiles(),
+                &drained,
+                from,
+                now,
+            )
+        });
         Ok(Response::new(StatusResponse {
+            closed_profiles: closed.unwrap_or_default(),
             profiles: profiles.unwrap_or_default(),
             replica: farm.replica.to_string(),
             servers,

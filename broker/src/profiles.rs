@@ -23,6 +23,8 @@ mod qt;
 mod query_mode;
 pub mod reference;
 mod section_reader;
+mod selector;
+mod timing;
 mod unusable;
 mod written;
 mod zeroconf;
@@ -39,6 +41,7 @@ pub(crate) use preference::Preference;
 pub use profile::SessionProfile;
 pub use qt::PlainValues;
 pub use query_mode::{AgentQueryMode, HostKeyPolicy};
+pub(crate) use selector::Selector;
 pub use zeroconf::zeroconf;
 
 #[cfg(test)]

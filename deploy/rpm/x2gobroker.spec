@@ -31,6 +31,11 @@ if [ $1 -eq 0 ]; then
     [ ! -d /run/systemd/system ] || systemctl stop %* || :
 fi
 }
+# After a downgrade, a unit that the earlier version lacks is still running.
+%define stop_if_gone() %{expand:
+[ -e /usr/lib/systemd/system/%1 ] || systemctl stop %1 2>/dev/null || :
+systemctl reset-failed %1 2>/dev/null || :
+}
 %define name_kept_keys %(grep -v '^#' %{_sourcedir}/name-kept-keys.sh)
 %global broker_config /etc/x2go/x2gobroker.conf
 %global new_marker /run/x2gobroker-new-profiles
@@ -173,6 +178,9 @@ fi
 %remove_units x2gobroker-daemon.socket x2gobroker-loadchecker.socket
 %remove_units x2gobroker-daemon.service x2gobroker-gateway.service x2gobroker-loadchecker.service x2gobroker-authservice.service
 
+%postun daemon
+%stop_if_gone x2gobroker-policy.timer
+
 %pre agent
 %create_accounts x2gobroker-agent.conf
 
@@ -191,6 +199,9 @@ fi
 %preun agent
 %remove_units x2gobroker-agentd.service x2gobroker-task.socket x2gobroker-xpra.socket
 [ $1 -ne 0 ] || /usr/lib/x2gobroker/connect-agent off || :
+
+%postun agent
+%stop_if_gone x2gobroker-logins.socket
 
 %post common
 %restart_units x2gobroker-renew.service

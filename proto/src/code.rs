@@ -201,7 +201,7 @@ codes! {
         Always("create the group, or correct this key in the configuration");
     /// A server names another group for operators or for the help desk than the operator page does.
     GroupsDiffer = "groups-differ", Warning, stops_logins: false,
-        Always("name the same group in [operators] of x2gobroker.conf and in x2gobroker-agentd.toml, and restart that service");
+        Always("name the same group in [operators] of x2gobroker.conf on all brokers, and remove the key from x2gobroker-agentd.toml");
     /// A seed's port is open, but the TLS handshake fails.
     HandshakeFails = "handshake-fails", Error, stops_logins: false,
         Always("check that this is the port of a broker of this farm, and run x2gobrokerctl doctor there");
@@ -271,6 +271,9 @@ codes! {
     /// There are more sessions than a limit allows.
     LimitExceeded = "limit-exceeded", Warning, stops_logins: false,
         Always("no new sessions start until enough have ended; see: x2gobrokerctl sessions");
+    /// A limit in a server's own file applies instead of a profile's. `doctor` shows it as a note.
+    LimitOverridden = "limit-overridden", Warning, stops_logins: false,
+        Always("to apply the limits of the profiles, remove it from x2gobroker-agentd.toml");
     /// A broker cannot reach a server that other brokers can reach.
     LinkBroken = "link-broken", Error, stops_logins: false,
         General("check the routes and firewalls between the two hosts");
@@ -319,6 +322,15 @@ codes! {
     /// The user's password has expired. Only in `check-login`.
     PasswordExpired = "password-expired", Error, stops_logins: false,
         Always("the user can change it on the page for users if allow-password-change is on");
+    /// A server refuses the limits of profiles, or its agent is too old for them or for planned drains.
+    PolicyRefused = "policy-refused", Warning, stops_logins: false,
+        General("update x2gobroker-agent there, and compare its clock with that of the brokers");
+    /// A server follows the limits or groups of a broker that it has not heard from.
+    PolicyStale = "policy-stale", Warning, stops_logins: false,
+        Always("start that broker and run x2gobrokerctl push, or revoke it if it is gone for good");
+    /// Root on a broker has not signed the current limits of the profiles, so the servers do not get them.
+    PolicyUnsigned = "policy-unsigned", Warning, stops_logins: false,
+        Always("for the reason, run: x2gobroker-setup --sign-policy");
     /// The port of a member or seed does not accept connections.
     PortClosed = "port-closed", Error, stops_logins: false,
         Always("check that its service runs, and that firewalls let this port pass");
@@ -367,6 +379,9 @@ codes! {
     /// A broker refuses clients in favour of another one, because it cannot check logins or lacks a second factor.
     ReplicaWithoutLogins = "replica-without-logins", Error, stops_logins: false,
         Always("on this host, see: x2gobrokerctl check-config");
+    /// A change in an agent's file takes effect only at its next start.
+    RestartNeeded = "restart-needed", Warning, stops_logins: false,
+        Always("run: systemctl restart x2gobroker-agentd");
     /// A revoked host or a retired broker still has an SSH key with which it can log in as root.
     RootKeyLeft = "root-key-left", Warning, stops_logins: false,
         Always("delete this line");

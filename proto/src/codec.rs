@@ -48,8 +48,13 @@ pub trait Stored: Message + Default {
 }
 
 impl Stored for crate::v1::OidcRequest {}
+impl Stored for crate::v1::PlannedDrain {}
+impl Stored for crate::v1::Policy {}
+impl Stored for crate::v1::Readiness {}
 impl Stored for crate::v1::SignOnAnswer {}
+impl Stored for crate::v1::SignedPolicy {}
 impl Stored for crate::v1::StoredNotices {}
+impl Stored for crate::v1::StoredPolicies {}
 impl Stored for crate::v1::StoredSessions {}
 
 /// Initial buffer size. Tonic's default of 8 KB takes 4 MB for the `Watch` streams of 500

@@ -1,5 +1,6 @@
 //! Drains: an operator stops a server from accepting new sessions, optionally with a deadline.
 
+use std::cmp::{Reverse, max_by_key};
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -11,8 +12,9 @@ use crate::{controls_display, reason_line, v1};
 pub struct Drain {
     /// The reason given by the operator, in one line.
     pub reason: String,
-    /// None if the drain lasts until an operator ends it.
     pub deadline: Option<Deadline>,
+    /// When the server reopens by itself, as Unix time in seconds. See [`Self::end`].
+    pub until: Option<u64>,
     /// What the users of the server are told, in one line; may be empty.
     pub message: String,
     /// Who has ordered it, according to the agent; may be empty.
@@ -40,7 +42,7 @@ pub enum AtDeadline {
     Terminate,
 }
 
-/// Why a deadline is invalid.
+/// Why the times of a drain are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeadlineError {
     /// The deadline has passed.
@@ -49,6 +51,16 @@ pub enum DeadlineError {
     /// The deadline is too far ahead.
     #[error("the deadline is more than {} days ahead", MAX_AHEAD.as_secs() / DAY)]
     Far,
+    #[error("the deadline comes before the drain begins")]
+    BeforeBeginning,
+    #[error("the beginning is not in the future")]
+    BeginsEarly,
+    #[error("the beginning is more than a year ahead")]
+    BeginsLate,
+    #[error("the end must come after the beginning and the deadline")]
+    EndsEarly,
+    #[error("the drain would last more than {} days", MAX_AHEAD.as_secs() / DAY)]
+    EndsLate,
 }
 
 /// Why a drain request is invalid.
@@ -98,8 +110,57 @@ impl Drain {
         Ok(Self { message, ..self })
     }
 
-    /// Returns the action if the deadline has passed.
+    /// Returns None if the drain lasts until an operator ends it.
+    pub fn end(&self) -> Option<u64> {
+        let accepting = self.deadline.filter(|it| it.action == AtDeadline::Accept);
+        accepting.map(|deadline| deadline.at).or(self.until)
+    }
+
+    pub fn has_ended(&self, since_epoch: Duration) -> bool {
+        self.end().is_some_and(|end| since_epoch.as_secs() >= end)
+    }
+
+    /// Returns the deadline if it suspends or terminates sessions.
+    pub fn eviction(&self) -> Option<Deadline> {
+        self.deadline.filter(|it| it.action != AtDeadline::Accept)
+    }
+
+    /// Checks the times of a drain that begins at this time since 1970.
+    pub fn check(&self, beginning: Duration) -> Result<(), DeadlineError> {
+        let deadline = self.deadline.map(|it| it.check(beginning)).transpose()?;
+        let Some(until) = self.until.map(Duration::from_secs) else {
+            return Ok(());
+        };
+        if until <= deadline.map_or(beginning, |it| Duration::from_secs(it.at)) {
+            return Err(DeadlineError::EndsEarly);
+        }
+        if until > beginning + MAX_AHEAD + MAX_SKEW {
+            return Err(DeadlineError::EndsLate);
+        }
+        Ok(())
+    }
+
+    /// Returns what two drains mean while both hold: the deadline that matters more now, and the later end.
+    #[must_use]
+    pub fn combined_with(&self, other: &Self, since_epoch: Duration) -> Self {
+        let urgency = |drain: &&Self| {
+            let due = drain.due(since_epoch);
+            let at = drain.eviction().map(|deadline| Reverse(deadline.at));
+            (due == Some(AtDeadline::Terminate), due.is_some(), at)
+        };
+        let chosen = max_by_key(self, other, urgency);
+        Self {
+            deadline: chosen.eviction(),
+            until: self.end().zip(other.end()).map(|(a, b)| a.max(b)),
+            ..chosen.clone()
+        }
+    }
+
+    /// Returns the action if the deadline or the end has passed.
     pub fn due(&self, since_epoch: Duration) -> Option<AtDeadline> {
+        if self.has_ended(since_epoch) {
+            return Some(AtDeadline::Accept);
+        }
         let deadline = self.deadline?;
         (since_epoch.as_secs() >= deadline.at).then_some(deadline.action)
     }
@@ -123,6 +184,7 @@ impl Drain {
             at_deadline,
             proof: _,
             message,
+            until,
         } = wire;
         if !drain {
             return Ok(None);
@@ -138,6 +200,7 @@ impl Drain {
         };
         Ok(Some(Self {
             deadline,
+            until: (until > 0).then_some(until),
             ..Self::new(&reason).with_message(&message)?
         }))
     }
@@ -225,6 +288,7 @@ impl From<Drain> for v1::SetDrainRequest {
             at_deadline: action.into(),
             proof: None,
             message: drain.message,
+            until: drain.until.unwrap_or(0),
         }
     }
 }

@@ -22,6 +22,8 @@ pub mod logins;
 mod node;
 mod normal_form;
 pub mod notice;
+mod planned_drain;
+pub mod policy;
 mod problem;
 mod profile;
 mod prompt;
@@ -74,6 +76,7 @@ pub use node::{
     Revision, Version, WireError,
 };
 pub use normal_form::{has_normal_form, is_same_in_any_case, normal_form};
+pub use planned_drain::{DrainCall, DrainOrder, PlannedDrain};
 pub use problem::{Findings, Problem, Subject};
 pub use profile::{SessionProfileId, SessionProfileIdError};
 pub use prompt::{MAX_PROMPTS, Prompt, PromptKind};

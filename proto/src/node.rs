@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use crate::demand::{demand_from_wire, demand_to_wire};
 pub use crate::v1::{Counts, Load};
-use crate::{Deadline, Demand, Drain, ProfileDemand, SessionProfileId, reason_line, v1};
+use crate::{
+    Deadline, Demand, Drain, PlannedDrain, ProfileDemand, SessionProfileId, reason_line, v1,
+};
 
 /// The host name of a server: the output of `hostname`, as in session records.
 ///
@@ -198,8 +200,12 @@ pub struct NodeState {
     pub readiness: Readiness,
     /// The time of a scheduled shutdown or reboot, as Unix time. The server stays ready.
     pub shutdown_at: Option<u64>,
-    /// When an operator has ordered the current drain, as Unix time.
+    /// When an operator has ordered the current drain, as Unix time. None if only a planned one holds.
     pub drained_at: Option<u64>,
+    /// Stays until it has ended.
+    pub planned: Option<Arc<PlannedDrain>>,
+    /// Whether the planned drain begins within a day.
+    pub closes_soon: bool,
 }
 
 /// A message with a missing or invalid field.
@@ -234,6 +240,7 @@ impl From<Readiness> for v1::Readiness {
             at_deadline: action.into(),
             message: drain.message,
             by: drain.by,
+            until: drain.until.unwrap_or(0),
         }
     }
 }
@@ -249,6 +256,7 @@ impl From<v1::Readiness> for Readiness {
                 reason,
                 deadline: deadline_of(wire.deadline_seconds, wire.at_deadline),
                 by: reason_line(&wire.by),
+                until: (wire.until > 0).then_some(wire.until),
                 ..Drain::default()
                     .with_message(&wire.message)
                     .unwrap_or_default()
@@ -283,6 +291,8 @@ impl From<NodeState> for v1::NodeState {
             readiness: Some(state.readiness.into()),
             shutdown_at: state.shutdown_at,
             drained_at: state.drained_at,
+            planned: state.planned.as_deref().map(Into::into),
+            closes_soon: state.closes_soon,
         }
     }
 }
@@ -305,6 +315,8 @@ impl TryFrom<v1::NodeState> for NodeState {
             readiness: readiness.into(),
             shutdown_at: wire.shutdown_at,
             drained_at: wire.drained_at,
+            planned: wire.planned.and_then(PlannedDrain::from_wire).map(Arc::new),
+            closes_soon: wire.closes_soon,
         })
     }
 }
@@ -391,6 +403,8 @@ mod tests {
             }),
             shutdown_at: None,
             drained_at: None,
+            planned: None,
+            closes_soon: false,
         };
         let mut wire = v1::NodeState::from(state.clone());
         assert_eq!(NodeState::try_from(wire.clone()), Ok(state));

@@ -150,7 +150,10 @@ impl Problem {
         !self.is_error()
             && matches!(
                 self.code,
-                Code::SettingIgnored | Code::SettingRisky | Code::ProgramOnlyInBrowsers
+                Code::LimitOverridden
+                    | Code::SettingIgnored
+                    | Code::SettingRisky
+                    | Code::ProgramOnlyInBrowsers
             )
     }
 

@@ -51,6 +51,9 @@ pub enum Step {
     Cleaner,
     /// The program of the profile is installed.
     Desktop,
+    /// For how long the session may be idle or suspended. It never fails.
+    #[serde(skip)]
+    Limits,
     /// On the broker: no recent start of the user has failed on the server.
     #[serde(skip)]
     Start,
@@ -86,7 +89,7 @@ pub enum Outcome {
 }
 
 impl Step {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 18] = [
         Self::User,
         Self::Password,
         Self::Pam,
@@ -103,6 +106,7 @@ impl Step {
         Self::Room,
         Self::Cleaner,
         Self::Desktop,
+        Self::Limits,
         Self::Start,
     ];
 
@@ -124,6 +128,7 @@ impl Step {
             Self::Room => "room",
             Self::Cleaner => "cleaner",
             Self::Desktop => "desktop",
+            Self::Limits => "limits",
             Self::Start => "start",
         }
     }

@@ -1,10 +1,12 @@
 //! Hours and peaks of running sessions: what agents answer, and its sums. Times are seconds since 1970.
 
+mod report;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::reason::reason_line;
 use crate::v1::{UsageGap, UsageResponse, UsageSeries};
+pub use report::{Key, Report, Row};
 
 /// Builds the answer of an agent.
 #[derive(Debug)]
@@ -13,34 +15,6 @@ pub struct Periods {
     by_user_and_profile: BTreeMap<(String, String), Vec<u32>>,
     gaps: BTreeSet<[u64; 2]>,
     begin: Option<u64>,
-}
-
-/// What a row of a [`Report`] can be about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Key {
-    Day,
-    User,
-    Profile,
-    Server,
-}
-
-/// Sums the answers of agents.
-#[derive(Debug)]
-pub struct Report {
-    keys: Vec<Key>,
-    /// Consecutive days with their dates. The first begins at the `from` of the requests.
-    days: Vec<(String, Range<u64>)>,
-    /// Starts and ends as agents send them, by the values of the keys. The day is empty.
-    periods: BTreeMap<Vec<String>, Vec<[u32; 2]>>,
-}
-
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Row {
-    /// The values of the keys.
-    pub names: Vec<String>,
-    pub seconds: u64,
-    /// The most sessions that ran at once.
-    pub peak: u64,
 }
 
 impl Periods {
@@ -134,140 +108,8 @@ impl UsageSeries {
     }
 }
 
-impl Key {
-    pub const ALL: [Self; 4] = [Self::Day, Self::User, Self::Profile, Self::Server];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Day => "day",
-            Self::User => "user",
-            Self::Profile => "profile",
-            Self::Server => "server",
-        }
-    }
-}
-
-impl Report {
-    pub fn new(keys: &[Key], days: Vec<(String, Range<u64>)>) -> Self {
-        Self {
-            keys: keys.to_vec(),
-            days,
-            periods: BTreeMap::new(),
-        }
-    }
-
-    /// Returns the time to ask agents for.
-    pub fn time(&self) -> Range<u64> {
-        let ends = self.days.first().zip(self.days.last());
-        ends.map_or(0..0, |((_, first), (_, last))| first.start..last.end)
-    }
-
-    pub fn add(&mut self, server: &str, answer: &UsageResponse) {
-        for series in &answer.series {
-            let names = self.keys.iter().map(|key| match key {
-                Key::Day => String::new(),
-                Key::User => reason_line(&series.user),
-                Key::Profile => reason_line(&series.profile),
-                Key::Server => server.to_owned(),
-            });
-            self.periods
-                .entry(names.collect())
-                .or_default()
-                .extend(series.pairs());
-        }
-    }
-
-    /// Returns those with any usage, sorted.
-    pub fn rows(&self) -> Vec<Row> {
-        let time = self.time();
-        let whole = [(String::new(), time.clone())];
-        let parts = if self.keys.contains(&Key::Day) {
-            &self.days[..]
-        } else {
-            &whole
-        };
-        let mut rows = Vec::new();
-        for (names, periods) in &self.periods {
-            // An end comes before a start in the same second.
-            let mut changes = Vec::from_iter(
-                periods
-                    .iter()
-                    .flat_map(|[start, end]| [(*start, 1), (*end, -1)]),
-            );
-            changes.sort_unstable();
-            let mut changes = changes.into_iter().peekable();
-            let mut now = 0;
-            let mut n_running = 0_u64;
-            for (date, part) in parts {
-                let (end, mut seconds, mut peak) = (offset(part.end, time.start), 0, 0);
-                while now < end {
-                    let (next, change): (u32, i8) =
-                        changes.next_if(|(at, _)| *at < end).unwrap_or((end, 0));
-                    if now < next {
-                        seconds += n_running * u64::from(next - now);
-                        peak = peak.max(n_running);
-                    }
-                    (now, n_running) = (next, n_running.saturating_add_signed(change.into()));
-                }
-                if seconds > 0 {
-                    let names = self
-                        .keys
-                        .iter()
-                        .zip(names)
-                        .map(|(key, name)| if *key == Key::Day { date } else { name });
-                    rows.push(Row {
-                        names: names.cloned().collect(),
-                        seconds,
-                        peak,
-                    });
-                }
-            }
-        }
-        rows.sort();
-        rows
-    }
-
-    /// Returns the rows as CSV, with a heading.
-    pub fn to_csv(&self) -> String {
-        let mut text =
-            String::from_iter(self.keys.iter().flat_map(|key| [key.name(), ","])) + "hours,peak\n";
-        for row in self.rows() {
-            for (key, name) in self.keys.iter().zip(&row.names) {
-                let mark = if *key == Key::Day || stays_text(name) {
-                    ""
-                } else {
-                    "'"
-                };
-                text += &format!("\"{mark}{}\",", name.replace('"', "\"\""));
-            }
-            text += &format!("{:.2},{}\n", row.hours(), row.peak);
-        }
-        text
-    }
-}
-
-impl Row {
-    pub fn hours(&self) -> f64 {
-        std::time::Duration::from_secs(self.seconds).as_secs_f64() / 3600.0
-    }
-}
-
 fn offset(time: u64, from: u64) -> u32 {
     time.saturating_sub(from).try_into().unwrap_or(u32::MAX)
-}
-
-/// Spreadsheets take other names for formulas, numbers, truth values or dates, also in quotes.
-fn stays_text(name: &str) -> bool {
-    const MONTHS: &str =
-        "january february march april may june july august september october november december";
-    let name = name.to_lowercase();
-    let word = name.trim_end_matches(|c: char| !c.is_alphabetic());
-    let is_date =
-        word != name && word.len() >= 3 && MONTHS.split(' ').any(|month| month.starts_with(word));
-    name.chars().next().is_none_or(char::is_alphabetic)
-        && !is_date
-        && name != "true"
-        && name != "false"
 }
 
 /// For how long agents keep their history: a year, and time to report on it.
@@ -300,8 +142,8 @@ mod tests {
             periods.add(name, "", 0..1800);
             report.add("s1", &periods.into());
             assert_eq!(
-                report.to_csv(),
-                format!("day,user,hours,peak\n\"1970-01-01\",\"{field}\",0.50,1\n")
+                report.to_csv(&report.rows()),
+                format!("day,user,hours,peak,users\n\"1970-01-01\",\"{field}\",0.50,1,1\n")
             );
         }
     }

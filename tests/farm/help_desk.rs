@@ -78,7 +78,7 @@ fn page_tells_why_users_are_refused_or_slow() {
     println!("{explained}{}", operate("usage --by day,server"));
     assert!(explained.contains("broker2: bob was refused from"));
     assert!(
-        usage.contains("\"bob\",\"farm\",0.") && usage.ends_with(",1\n"),
+        usage.contains("\"bob\",\"farm\",0.") && usage.ends_with(",1,1\n"),
         "{usage}"
     );
 

@@ -6,7 +6,7 @@ use tests::wait::{Progress, wait_until};
 use crate::browser_desktop::tab::Tab;
 use crate::packaged_hosts::{
     ON_BROKER, allow_ssh, boot_installed, list_sessions, on_all, shell, start_x2goserver, up,
-    wait_until_ready,
+    wait_for_text, wait_until_ready,
 };
 use crate::versions::share_new;
 
@@ -228,14 +228,6 @@ fn check_authservices(first: &Booted<'_>, second: &Booted<'_>) {
     shell(second, "systemctl start x2gobroker-authservice");
     wait_for_text(second, READINESS, "ok");
     assert!(second.journal("x2gobroker-daemon").unwrap().contains(ASIDE));
-}
-
-#[track_caller]
-fn wait_for_text(host: &Booted<'_>, script: &str, expected: &str) -> String {
-    wait_until(|| match shell(host, script) {
-        printed if printed.contains(expected) => Progress::Ready(printed),
-        printed => Progress::NotYet(printed),
-    })
 }
 
 /// Hosts with the same system have the same keys.

@@ -35,7 +35,7 @@ def main(url, folder=None):
     browser.click("s1")
     browser.click("Drain…")
     browser.type("reason", "new disks")
-    Select(browser.driver.find_element(By.NAME, "hours")).select_by_visible_text("in 2 hours")
+    Select(browser.driver.find_element(By.NAME, "hours")).select_by_visible_text("2 hours after the beginning")
     browser.click("Drain s1")
     browser.wait_for('draining "new disks", ends in')
     browser.picture("draining")

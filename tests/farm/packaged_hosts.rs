@@ -163,6 +163,14 @@ pub(crate) fn wait_until_ready(operator: &Booted<'_>, server: &str) {
     wait_until(|| Progress::retry(operator.exec(&["sh", "-ec", &status])));
 }
 
+/// Runs a script until it prints this text. Returns that output.
+pub(crate) fn wait_for_text(host: &Booted<'_>, script: &str, expected: &str) -> String {
+    wait_until(|| match shell(host, script) {
+        printed if printed.contains(expected) => Progress::Ready(printed),
+        printed => Progress::NotYet(printed),
+    })
+}
+
 /// Creates a token. Returns the command for the new host.
 pub(crate) fn join_command(ca: &Booted<'_>, options: &str) -> String {
     let printed = shell(ca, &format!("x2gobroker-ca token {options}"));

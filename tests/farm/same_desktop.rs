@@ -21,7 +21,20 @@ fn hardened_host() {
     host.compare(&SHARED_HOME);
     // Here, because installing a host for another test would take minutes.
     check_memory_of_a_container(&host);
+    check_limit_of_a_profile(&host);
 }
+
+/// Saving the file is enough, and the daemon has no part in the signature.
+fn check_limit_of_a_profile(host: &Host<'_>) {
+    host.shell(ADD_LIMIT);
+    host.wait_for("x2gobrokerctl status broker1", "idle limit: 2h for profile");
+    let within_reach =
+        "find /etc/x2go/pki/auth /run/x2gobroker-policy -writable -o -name '*key*' -readable";
+    let as_daemon = format!("cd /; runuser -u x2gobroker -- {within_reach} 2>/dev/null || :");
+    assert_eq!(host.shell(&as_daemon), "");
+}
+
+const ADD_LIMIT: &str = r"sed -i 's/^.DEFAULT.$/&\nbroker-idle-limit=2h/' /etc/x2go/broker/x2gobroker-sessionprofiles.conf";
 
 /// The agent's sandbox keeps the files that lxcfs mounts in `/proc`. Debian 12's systemd would hide them.
 fn check_memory_of_a_container(host: &Host<'_>) {

@@ -17,7 +17,7 @@ const AUTHSERVICE: &str = "x2gobroker-authservice.service";
 pub(crate) const AGENT: &str = "x2gobroker-agentd.service";
 const TASKS: &str = "x2gobroker-task.socket";
 const GATEWAY: &str = "x2gobroker-gateway.service";
-const UNITS: [&str; 17] = [
+const UNITS: [&str; 19] = [
     DAEMON,
     AUTHSERVICE,
     AGENT,
@@ -27,6 +27,8 @@ const UNITS: [&str; 17] = [
     "x2gobroker-daemon-sshd.path",
     "x2gobroker-daemon-sshd.service",
     "x2gobroker-loadchecker.socket",
+    "x2gobroker-policy.service",
+    "x2gobroker-policy.timer",
     "x2gobroker-logins.socket",
     "x2gobroker-logins@.service",
     "x2gobroker-sshd-settings.path",

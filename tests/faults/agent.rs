@@ -211,6 +211,14 @@ impl Agent for Service {
         Ok(Response::new(v1::ExplainStartsResponse {}))
     }
 
+    async fn plan_drain(&self, _: Request<v1::PlanDrainRequest>) -> Answer<v1::SetDrainResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn set_policy(&self, _: Request<v1::SetPolicyRequest>) -> Answer<v1::SetPolicyResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
     async fn end_logins(&self, _: Request<v1::EndLoginsRequest>) -> Answer<v1::EndLoginsResponse> {
         Err(Status::unimplemented("logins do not call this"))
     }

@@ -7,6 +7,7 @@
 mod audit;
 mod background;
 mod brokers;
+mod calendar;
 mod choices;
 mod compromised_server;
 mod flood;

@@ -8,7 +8,8 @@ use proto::{HostNames, Load, NodeId};
 use serde_json::Value;
 use tests::bench::simulated_agents::{Server, SimulatedAgents};
 use tests::http::connect_from;
-use tests::process::run;
+use tests::process::{command, run};
+use tests::site::PROFILES_FILE;
 use tests::wait::{Progress, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm};
@@ -48,6 +49,45 @@ fn start() -> (SmallFarm, SimulatedAgents) {
         farm.daemon.wait_for_log(&joined).unwrap();
     }
     (farm, agents)
+}
+
+#[test]
+fn other_profiles_avoid_the_servers_of_a_class_while_they_have_room() {
+    let (farm, _agents) = start();
+    let date = |when: &str, format: &str| {
+        let printed = run(command("date")
+            .env("LC_ALL", "C")
+            .args(["-d", when, format]));
+        printed.unwrap().trim().to_owned()
+    };
+    for (ahead, expected) in [(90, "idle"), (30, "near")] {
+        let begin = date(&format!("+{ahead} minutes"), "+%a %H:%M");
+        let end = date("+3 hours", "+%H:%M");
+        let profiles = format!(
+            "[class{ahead}]\nhost=idle\nbroker-reserve={begin}-{end}\n\
+             [measured1]\nhost=idle,near\n[measured4]\nhost=idle,full\n"
+        );
+        farm.site.write(PROFILES_FILE, &profiles);
+        let place = |profile: &str| farm.select(&format!("{profile}-{ahead}"), profile).server;
+        wait_until(|| {
+            Progress::when(
+                farm.list("bob").text.contains(&format!("[class{ahead}]")),
+                String::new,
+            )
+        });
+        let found =
+            ["measured1", "measured4", &format!("class{ahead}")].map(|it| place(it).unwrap().0);
+        assert_eq!(found, [expected, "idle", "idle"], "{ahead}");
+    }
+    let explained = run(farm
+        .site
+        .ctl(&[farm.seed])
+        .args(["explain", "measured1-30"]))
+    .unwrap();
+    assert!(
+        explained.contains("(reserved for another profile)"),
+        "{explained}"
+    );
 }
 
 #[test]

@@ -222,6 +222,8 @@ impl SimServer {
             },
             shutdown_at: None,
             drained_at: None,
+            planned: None,
+            closes_soon: false,
         }
     }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::Labels;
 use runtime::LogLimit;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -33,6 +34,8 @@ pub struct Cluster {
     changed: Arc<Notify>,
     /// The members of all cells together.
     members: watch::Sender<Arc<Members>>,
+    /// Changes the labels in our advert.
+    pub(crate) labels: watch::Sender<Labels>,
 }
 
 impl Cluster {
@@ -44,6 +47,7 @@ impl Cluster {
     ) -> (Self, watch::Receiver<Arc<Members>>) {
         let config = Arc::new(config);
         let address = Arc::new(watch::Sender::new(config.advertise));
+        let labels = watch::Sender::new(config.advert.labels.clone());
         let transport: Arc<dyn Transport> = Arc::new(transport);
         let replicas: Arc<watch::Sender<BTreeSet<_>>> = Arc::default();
         let changed: Arc<Notify> = Arc::default();
@@ -53,6 +57,7 @@ impl Cluster {
             .map(|cell| Shared {
                 config: Arc::clone(&config),
                 address: Arc::clone(&address),
+                labels: labels.subscribe(),
                 answered: Answered::default(),
                 transport: Arc::clone(&transport),
                 filter: Arc::new(Filter::new(
@@ -70,6 +75,7 @@ impl Cluster {
             cells,
             changed,
             members,
+            labels,
         };
         (cluster, receiver)
     }

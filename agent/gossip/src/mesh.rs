@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use pki::{IdentityWatch, ListenerLimits, MeshListener, Role, open_member};
-use proto::{Advert, Generation, NodeId};
+use proto::{Advert, Generation, Labels, NodeId};
 use runtime::Clock;
 use runtime::process::Parts;
 use tokio::sync::watch;
@@ -60,6 +60,8 @@ pub struct Mesh {
     pub seeds: Vec<String>,
     /// Time between two gossip rounds.
     pub round: Duration,
+    /// Changes the labels that the other members learn.
+    pub labels: watch::Sender<Labels>,
 }
 
 impl Mesh {
@@ -115,6 +117,7 @@ impl Mesh {
         };
         let transport = MtlsTransport::new(identity.clone());
         let (cluster, members) = Cluster::build(config, transport.clone());
+        let labels = cluster.labels.clone();
         parts.add("gossip", cluster.run(parts.stop_token()));
         let pause = round * ROUNDS_BETWEEN_LOOKS;
         let following = sources.follow(members.clone(), known, pause, parts.stop_token());
@@ -127,6 +130,7 @@ impl Mesh {
             advertise,
             seeds,
             round,
+            labels,
         };
         Ok((mesh, listener, transport))
     }

@@ -12,7 +12,9 @@ pub enum Rpc {
     Withdraw,
     TakeTurn,
     Watch,
+    /// Also stands for `PlanDrain`.
     SetDrain,
+    SetPolicy,
     Suspend,
     Terminate,
     AddKey,
@@ -79,6 +81,7 @@ fn is_allowed(role: Role, rpc: Rpc) -> bool {
         | Rpc::CheckLogin
         | Rpc::ExplainStarts
         | Rpc::EndLogins
+        | Rpc::SetPolicy
         | Rpc::ActForOperator
         | Rpc::MeasureUsers
         | Rpc::Ping => &[Role::Broker],
@@ -154,6 +157,7 @@ mod tests {
             (Rpc::MissingPrograms, BROKER),
             (Rpc::ExplainStarts, BROKER),
             (Rpc::EndLogins, BROKER),
+            (Rpc::SetPolicy, BROKER),
             (Rpc::MeasureUsers, BROKER),
             (Rpc::ActForOperator, BROKER),
             (Rpc::Usage, BOTH),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use logins::{LookupPauses, LookupSchedule};
 use proto::logins::{KnownName, LoginRule, LoginRules};
+use proto::policy::DEFAULT_OPERATORS;
 use proto::{BrokerUser, Code, Problem, Username};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -16,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, RawConfig};
 use crate::host;
+use crate::rules::Rules;
 use asked::AskedNames;
 
 /// `[logins]`, with the accounts that it names. Cheap to clone.
@@ -128,28 +130,35 @@ fn look_up(rules: &LoginRules) -> Found {
 }
 
 /// Returns the groups in the configuration that do not exist on this server. May block.
-pub(crate) fn missing_groups(config: &Config) -> Vec<Problem> {
-    let file = &config.file;
+pub(crate) fn missing_groups(file: &RawConfig, rules: &Rules) -> Vec<Problem> {
     let mut groups = Vec::new();
     // The default group need not exist.
-    if file.operators != RawConfig::default().operators {
+    if rules.staff.operators != DEFAULT_OPERATORS {
         let effect = "nobody can drain this server on the page of a broker";
-        groups.push(("operators".to_owned(), file.operators.clone(), effect));
+        groups.push((
+            "operators".to_owned(),
+            rules.staff.operators.clone(),
+            effect,
+        ));
     }
     let effect = "the help desk can do nothing on this server";
-    groups.push(("help_desk".to_owned(), file.help_desk.clone(), effect));
+    groups.push((
+        "help_desk".to_owned(),
+        rules.staff.help_desk.clone(),
+        effect,
+    ));
     let effect = "nobody can start xpra sessions here";
     groups.push((
         "xpra_starters".to_owned(),
         file.xpra_starters.clone(),
         effect,
     ));
-    for group in config.suspended_limits.groups() {
+    for group in rules.suspended.groups() {
         let effect = "no suspended session ends";
         let key = format!("suspended_session_limits \"group {group}\"");
         groups.push((key, group, effect));
     }
-    for group in config.idle_limits.groups() {
+    for group in rules.idle.groups() {
         let key = format!("idle_session_limits \"group {group}\"");
         groups.push((key, group, "no idle session is suspended"));
     }
@@ -197,6 +206,7 @@ mod tests {
 
     use super::{Found, ListedNames, look_up, missing_accounts, missing_groups};
     use crate::config::{Config, HostDefaults, RawConfig};
+    use crate::rules::Rules;
 
     fn config(text: &str) -> Config {
         let file: RawConfig = toml::from_str(text).unwrap();
@@ -259,6 +269,7 @@ mod tests {
 
     #[test]
     fn missing_names_are_reported_with_their_key() {
+        let missing_groups = |it: &Config| missing_groups(&it.file, &Rules::new(it, &[]));
         let nothing = config("");
         assert!(missing_groups(&nothing).is_empty() && missing_accounts(&nothing).is_empty());
         let text = "operators = 'daemon'\nxpra_starters = 'nobody here'\n\

@@ -35,9 +35,9 @@ pub enum ProofError {
     },
     #[error("no proof that an operator has logged in at the broker")]
     NoOperator,
-    #[error(
-        "{user} is not in the group {group} on this server, see operators and help_desk in the configuration of its agent"
-    )]
+    #[error("no group may do that on this server; x2gobrokerctl doctor says why")]
+    NoGroup,
+    #[error("{user} is not in the group {group} on this server")]
     NotInGroup { user: Username, group: String },
     #[error("this server can't find out whether {user} is in the group {group}")]
     GroupsUnknown { user: Username, group: String },

@@ -204,9 +204,10 @@ fn run(cli: &Cli) -> anyhow::Result<()> {
 
 fn serve(cli: &Cli) -> anyhow::Result<()> {
     let (config, warnings) = read_config(cli)?;
+    let path = cli.run.host().path(&cli.config);
     with_runtime(|runtime| {
         runtime.block_on(process::run_in_runtime(async move |stop| {
-            let app = App::build(config, warnings, Clock::system()).await?;
+            let app = App::build(path, config, warnings, Clock::system()).await?;
             app.run(stop).await
         }))
     })?
@@ -287,12 +288,11 @@ fn unchecked(error: &anyhow::Error) -> Findings {
     } else {
         Code::AgentUnknown
     };
-    let text = format!("{error:#}");
-    // Syntax errors also have lines that only draw a frame and a marker.
-    let has_content = |line: &&str| !line.chars().all(|c| "|^ ".contains(c));
-    let lines: Vec<&str> = text.lines().map(str::trim).filter(has_content).collect();
     Findings {
-        problems: vec![Problem::new(code, lines.join("; "))],
+        problems: vec![Problem::new(
+            code,
+            crate::config::one_line(&format!("{error:#}")),
+        )],
         notes: Vec::new(),
     }
 }

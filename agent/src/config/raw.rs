@@ -125,7 +125,7 @@ keys! {
     /// reaches the limit, the agent warns its user (see NOTICES) and terminates the session after
     /// `suspended_session_notice`, unless the user resumes it. The time is measured from when an
     /// agent on this server first saw the suspension, and is not affected by changes to the system
-    /// clock. Default: no limit.
+    /// clock. `off` means no limit. Default: the profile's `broker-suspended-limit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended_session_limit: Option<String> = None,
     /// Limit for suspended sessions while this server is at `max_sessions`. After the grace period,
@@ -136,13 +136,13 @@ keys! {
     /// Grace period before a session that has exceeded its limit is terminated. The session must be
     /// over its limit for the entire period, so no sessions are lost if you correct a wrong limit
     /// in time. The period is paused while users cannot resume sessions on this server, and starts
-    /// over when the agent restarts.
+    /// over when the agent restarts, but not when it reloads this file.
     pub suspended_session_notice: String = "1d".to_owned(),
     /// Time without keyboard or pointer input, and without progress of a browser's file transfer, after which a running
     /// X2Go session is suspended, for example `1h`. The desktop and the browser show a warning
     /// five minutes before, or after two thirds of a
     /// shorter limit. Programs keep running, but watching a film counts as idle. A session whose
-    /// display the agent cannot ask is never suspended. Default: no limit.
+    /// display the agent cannot ask is never suspended. `off` means no limit. Default: the profile's `broker-idle-limit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_session_limit: Option<String> = None,
     /// Program to run for each message or warning to a user, and with the reason whenever an
@@ -159,11 +159,14 @@ keys! {
     /// this server.
     pub require_login_proof: bool = true,
     /// Group whose members may drain this server, send messages to its users, and suspend and end
-    /// its sessions from a broker's operator page. Operators must also belong to the group on this server.
-    pub operators: String = "x2gobroker-operators".to_owned(),
+    /// its sessions from a broker's operator page. Operators must also belong to the group on this server. An empty name
+    /// refuses the role. Default: the group that the brokers name (see RULES OF THE FARM), or `x2gobroker-operators`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operators: Option<String> = None,
     /// Group whose members may check logins, send messages, and suspend sessions except those of KDrive, from a
-    /// broker's operator page. By default, there is no such group.
-    pub help_desk: String = String::new(),
+    /// broker's operator page. An empty name refuses the role. Default: the group that the brokers name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub help_desk: Option<String> = None,
     /// Group whose members may start xpra sessions on this server by running `xpra start` through
     /// x2gobroker-gateway, up to eight sessions per user. Requires `x2gobroker-xpra.socket`. By
     /// default, no user may start sessions.

@@ -63,7 +63,7 @@ fn warning(drain: &Drain, session: &Session, now: Duration) -> Option<Notice> {
 
 /// Returns when the latest reminder became due. Zero if there was none yet.
 fn last_reminder(drain: &Drain, now: Duration) -> Duration {
-    let deadline = drain.deadline.filter(|it| it.action != AtDeadline::Accept);
+    let deadline = drain.eviction();
     let reminders = deadline.into_iter().flat_map(|deadline| {
         REMINDERS.map(|before| Duration::from_secs(deadline.at).saturating_sub(before))
     });
@@ -71,7 +71,11 @@ fn last_reminder(drain: &Drain, now: Duration) -> Duration {
 }
 
 /// The times before the deadline at which the warning is repeated.
-const REMINDERS: [Duration; 2] = [Duration::from_secs(10 * 60), Duration::from_secs(60)];
+const REMINDERS: [Duration; 3] = [
+    runtime::DAY,
+    Duration::from_mins(10),
+    Duration::from_mins(1),
+];
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

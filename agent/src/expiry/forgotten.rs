@@ -1,6 +1,6 @@
 //! Ends sessions that their users have forgotten: those that were suspended for too long.
 //!
-//! The limits are in the configuration of this agent, so no broker can end the sessions of a farm. Between
+//! Only root sets the limits, here or on the brokers, so no broker's daemon can end the sessions of a farm. Between
 //! its limit and its end, each session has a notice: the agent tells the user, and must see all the time that
 //! the session is beyond its limit. So a wrong limit that is corrected in time ends no session. Ages and the
 //! notice are measured with the monotonic clock. The notice pauses while users can't resume, and begins again with each
@@ -9,26 +9,27 @@
 mod countdown;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
-use proto::{Readiness, Session, SessionId, Username};
+use proto::{Readiness, Session, SessionId};
 use runtime::{Clock, LogLimit};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::SessionLimits;
-use crate::host;
 use crate::inventory::Inventory;
 use crate::operations::Operations;
+use crate::rules::{RulesWatch, groups_of};
 use crate::shim_client::Act;
 use countdown::{Countdowns, Sighting};
 
 /// Ends forgotten sessions.
 #[derive(Debug)]
 pub struct Forgotten {
-    pub(crate) limits: SessionLimits,
+    pub(crate) rules: RulesWatch,
     pub(crate) inventory: Inventory,
     pub(crate) operations: Operations,
     pub(crate) clock: Clock,
@@ -54,16 +55,21 @@ struct Exceeded {
 impl Forgotten {
     /// Runs until `stop`.
     pub async fn run(self, stop: CancellationToken) {
-        let interval = self.limits.notice.clamp(SHORTEST_INTERVAL, INTERVAL);
+        let mut rules = self.rules.clone();
         let mut usual = Countdowns::default();
         let mut if_full = Countdowns::default();
         loop {
             let checking = async {
                 let begun = Instant::now();
                 let was_open = self.can_resume();
-                sleep(interval).await;
+                let notice = rules.borrow().suspended.notice;
+                let _changed_or_due =
+                    timeout(notice.clamp(SHORTEST_INTERVAL, INTERVAL), rules.changed()).await;
+                let current = Arc::clone(&rules.borrow());
                 if was_open && self.can_resume() {
-                    return self.check(&mut usual, &mut if_full).await;
+                    return self
+                        .check(&current.suspended, &mut usual, &mut if_full)
+                        .await;
                 }
                 usual.pause(begun.elapsed());
                 if_full.pause(begun.elapsed());
@@ -84,9 +90,14 @@ impl Forgotten {
     }
 
     /// Warns users, and ends the sessions whose notice is over. `usual` and `if_full` have those beyond the two limits.
-    async fn check(&self, usual: &mut Countdowns, if_full: &mut Countdowns) {
-        let suspended = self.suspended().await;
-        let notice = self.limits.notice;
+    async fn check(
+        &self,
+        limits: &SessionLimits,
+        usual: &mut Countdowns,
+        if_full: &mut Countdowns,
+    ) {
+        let suspended = self.suspended(limits).await;
+        let notice = limits.notice;
         let now = self.clock.since_epoch();
         let sightings = |is_beyond: fn(Exceeded) -> bool| {
             suspended.iter().map(move |one| Sighting {
@@ -130,8 +141,8 @@ impl Forgotten {
     }
 
     /// Returns the suspended sessions that may be beyond their limits, the longest suspended first.
-    async fn suspended(&self) -> Vec<Suspended> {
-        let Some(shortest) = self.limits.shortest() else {
+    async fn suspended(&self, limits: &SessionLimits) -> Vec<Suspended> {
+        let Some(shortest) = limits.shortest() else {
             return Vec::new();
         };
         let mut found = Vec::new();
@@ -152,53 +163,31 @@ impl Forgotten {
         }
         found.sort_by_key(|(session, age)| (Reverse(age.as_secs()), session.last_used));
 
-        let mut users: BTreeMap<Username, BTreeSet<String>> = found
-            .iter()
-            .map(|(session, _)| (session.user.clone(), BTreeSet::new()))
-            .collect();
-        let groups = self.limits.groups();
-        if !groups.is_empty() {
-            users = host::memberships(users.into_keys().collect(), groups).await;
-        }
+        let users = found.iter().map(|(session, _)| session.user.clone());
+        let groups = groups_of(users.collect(), limits).await;
         found
             .into_iter()
             .filter_map(|(session, _)| {
                 // Read again: the time of the lookup must not count as notice.
                 let age = self.inventory.suspended_for(&session.id)?;
+                let profiles = self.inventory.possible_profiles(&session.id);
+                let exceeded = groups.get(&session.user).map(|groups| {
+                    let is_beyond = |is_full| {
+                        let limit = limits.longest(&profiles, groups, is_full);
+                        limit.is_some_and(|limit| age >= limit)
+                    };
+                    Exceeded {
+                        usual: is_beyond(false),
+                        if_full: is_beyond(true),
+                    }
+                });
                 Some(Suspended {
-                    exceeded: self.exceeded(&session, age, users.get(&session.user)),
+                    exceeded,
                     session,
                     age,
                 })
             })
             .collect()
-    }
-
-    /// Returns whether a session of a user in these groups is beyond the limits of each profile that it may have.
-    fn exceeded(
-        &self,
-        session: &Session,
-        age: Duration,
-        groups: Option<&BTreeSet<String>>,
-    ) -> Option<Exceeded> {
-        let Some(groups) = groups else {
-            report_unknown(&session.user);
-            return None;
-        };
-        let profile = self.inventory.profile_of(&session.id);
-        let others = self.inventory.possible_profiles(&session.id);
-        let is_beyond = |is_full| {
-            let mut profiles = others.iter().map(Some).chain([profile.as_ref()]);
-            profiles.all(|profile| {
-                self.limits
-                    .limit(profile, groups, is_full)
-                    .is_some_and(|limit| age >= limit)
-            })
-        };
-        Some(Exceeded {
-            usual: is_beyond(false),
-            if_full: is_beyond(true),
-        })
     }
 
     /// Ends a session, unless it was resumed meanwhile, or is about to be. Returns whether it has ended.
@@ -232,17 +221,6 @@ impl Forgotten {
             }
         }
         ended.is_ok()
-    }
-}
-
-fn report_unknown(user: &Username) {
-    static LINES: LogLimit<Username> = LogLimit::new(Duration::from_secs(24 * 60 * 60));
-    if LINES.record(user.clone()).is_some() {
-        tracing::warn!(
-            %user,
-            "suspended sessions of this user do not end: this server does not know the user, or a group in \
-             suspended_session_limits"
-        );
     }
 }
 

@@ -3,7 +3,7 @@
 //! A display is asked only when its session could be due, and during a warning. Only its answer leads to a warning or a
 //! suspension.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -12,15 +12,12 @@ use proto::{Session, SessionId, SessionState};
 use runtime::{Clock, DAY, LogLimit};
 use tokio::time::{Instant, sleep};
 
-use crate::config::SessionLimits;
-use crate::host;
 use crate::inventory::Inventory;
 use crate::operations::Operations;
 use crate::shim_client::{Act, ShimClient};
 
 #[derive(Debug)]
 pub(crate) struct IdleSessions {
-    pub(crate) limits: SessionLimits,
     pub(crate) inventory: Inventory,
     pub(crate) operations: Operations,
     pub(crate) shim: ShimClient,
@@ -52,29 +49,37 @@ enum Decision {
 impl IdleSessions {
     /// Never returns.
     pub(crate) async fn run(self) {
-        let mut timers = BTreeMap::<SessionId, Timer>::new();
-        let is_watched =
-            |session: &Session| session.state == SessionState::Running && session.is_resumable();
+        // Each with the limit for which it was set.
+        let mut timers = BTreeMap::<SessionId, (Duration, Timer)>::new();
+        let limit_of = |session: &Session| {
+            let is_running = session.state == SessionState::Running;
+            session.limits.idle().filter(|_| is_running)
+        };
         // Each display that hangs takes seconds, and one user can have many.
         let mut paused_users = BTreeMap::new();
         loop {
             sleep(PAUSE).await;
             let snapshot = self.inventory.snapshot();
             paused_users.retain(|_, until| Instant::now() < *until);
-            timers.retain(|id, _| snapshot.sessions.get(id).is_some_and(is_watched));
-            for session in snapshot
-                .sessions
-                .values()
-                .filter(|session| is_watched(session))
-            {
+            let n_timers = timers.len();
+            timers.retain(|id, (limit, _)| {
+                snapshot.sessions.get(id).and_then(limit_of) == Some(*limit)
+            });
+            if timers.len() < n_timers {
+                self.warn(&timers);
+            }
+            for session in snapshot.sessions.values() {
+                let Some(limit) = limit_of(session) else {
+                    continue;
+                };
                 // A display that has just started may not answer yet.
-                let first = || Timer::after(RETRY.min(self.limits.shortest().unwrap_or(RETRY) / 2));
-                let timer = timers.entry(session.id.clone()).or_insert_with(first);
+                let first = || (limit, Timer::after(FIRST_CHECK.min(limit / 2)));
+                let (_, timer) = timers.entry(session.id.clone()).or_insert_with(first);
                 if Instant::now() < timer.due || paused_users.contains_key(&session.user) {
                     continue;
                 }
                 *timer = self
-                    .check(session, timer.warning.clone())
+                    .check(session, limit, timer.warning.clone())
                     .await
                     .unwrap_or_else(|error| {
                         report(session, &error);
@@ -87,20 +92,27 @@ impl IdleSessions {
                             ..Timer::after(2 * RETRY)
                         }
                     });
-                let warnings = timers
-                    .values()
-                    .filter_map(|timer| Some(timer.warning.as_ref()?.notice.clone()));
-                self.inventory
-                    .set_warnings(&[Cause::Idle], warnings.collect(), Duration::ZERO);
+                self.warn(&timers);
             }
         }
     }
 
-    async fn check(&self, session: &Session, warning: Option<Warning>) -> Result<Timer> {
+    fn warn(&self, timers: &BTreeMap<SessionId, (Duration, Timer)>) {
+        let warnings = timers
+            .values()
+            .filter_map(|(_, timer)| timer.warning.as_ref());
+        let notices = warnings.map(|warning| warning.notice.clone()).collect();
+        self.inventory
+            .set_warnings(&[Cause::Idle], notices, Duration::ZERO);
+    }
+
+    async fn check(
+        &self,
+        session: &Session,
+        limit: Duration,
+        warning: Option<Warning>,
+    ) -> Result<Timer> {
         let Session { id, user, .. } = session;
-        let Some(limit) = self.limit_of(session).await? else {
-            return Ok(Timer::after(LONGEST_WAIT));
-        };
         let display = session.display().context("its display is unknown")?;
         let idle = self.shim.idle_time(user, display).await?;
         let warning_left = warning.as_ref().map(Warning::time_left);
@@ -124,33 +136,12 @@ impl IdleSessions {
             }
         })
     }
-
-    /// Returns the longest limit of the profiles that a session may have.
-    async fn limit_of(&self, session: &Session) -> Result<Option<Duration>> {
-        let named = self.limits.groups();
-        let groups = if named.is_empty() {
-            BTreeSet::new()
-        } else {
-            let mut found = host::memberships([session.user.clone()].into(), named).await;
-            found
-                .remove(&session.user)
-                .context("this server does not know the user, or a group in idle_session_limits")?
-        };
-        let (own, others) = (
-            self.inventory.profile_of(&session.id),
-            self.inventory.possible_profiles(&session.id),
-        );
-        let mut profiles = others.iter().map(Some).chain([own.as_ref()]);
-        Ok(profiles.try_fold(Duration::ZERO, |longest, profile| {
-            Some(longest.max(self.limits.limit(profile, &groups, false)?))
-        }))
-    }
 }
 
 impl Timer {
     fn after(time: Duration) -> Self {
         Self {
-            due: Instant::now() + time.min(LONGEST_WAIT),
+            due: Instant::now() + time,
             warning: None,
         }
     }
@@ -194,8 +185,7 @@ const NOTICE: Duration = Duration::from_secs(5 * 60);
 const WARNING_PAUSE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(60);
-/// The groups of a user can change.
-const LONGEST_WAIT: Duration = Duration::from_secs(3600);
+const FIRST_CHECK: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
@@ -204,8 +194,7 @@ mod tests {
     use runtime::Clock;
 
     use super::{
-        Cause, Decision, IdleSessions, Instant, Kind, Notice, Operations, SessionLimits, Warning,
-        decide,
+        Cause, Decision, IdleSessions, Instant, Kind, Notice, Operations, Warning, decide,
     };
     use crate::testing::Server;
 
@@ -236,10 +225,7 @@ mod tests {
             let server = Server::start(Clock::system(), &script).await;
             let id = server.session("alice", "R");
             server.inventory.refresh().await;
-            let mut limits = SessionLimits::default();
-            limits.usual = Some(Duration::from_secs(1));
             let idle = IdleSessions {
-                limits,
                 inventory: server.inventory.clone(),
                 operations: Operations::new(server.inventory.clone(), server.shim.clone()),
                 shim: server.shim.clone(),
@@ -250,7 +236,11 @@ mod tests {
                 notice: Notice::new(session, Kind::WillSuspend, Cause::Idle, 0),
                 deadline: Instant::now(),
             };
-            assert!(idle.check(session, Some(expired)).await.is_err());
+            assert!(
+                idle.check(session, Duration::from_secs(1), Some(expired))
+                    .await
+                    .is_err()
+            );
             assert_eq!(server.ran(), ["alice idletime"]);
         }
     }

@@ -6,15 +6,15 @@
 //! action: `deadline 1795888800 suspend`. Agents without support for deadlines read both lines as the
 //! reason. The optional last line is the message for users: `message TEXT`.
 //!
-//! Version 0.6.0 would reject another line, so a second file names the author. The text of the drain follows there, since that
-//! version replaces only the first file.
+//! Version 0.6.0 would reject another line, so a second file has the whole drain, with its author and its end. It counts only
+//! if it agrees with the first, since that version replaces only the first file. A third file has the planned drain.
 
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
-use proto::{Deadline, Drain};
-use runtime::files::FileError;
+use proto::{Deadline, Drain, PlannedDrain, Readiness, Stored as _, v1};
+use runtime::files::{FileError, write_file};
 
 /// Reads the drain. A file that can't be read or parsed counts as a drain without a deadline: the server
 /// may be about to shut down, so it must not accept new sessions.
@@ -34,11 +34,10 @@ pub(super) fn load(path: &Path) -> Option<Drain> {
     };
     let text = String::from_utf8_lossy(&bytes);
     if let Some(drain) = parse(&text) {
-        let author = fs::read_to_string(path.with_extension(AUTHOR)).unwrap_or_default();
-        let by = author.split_once('\n').filter(|(_, of)| *of == text);
-        return Some(Drain {
-            by: by.map(|(by, _)| by.to_owned()).unwrap_or_default(),
-            ..drain
+        let whole = fs::read(path.with_extension(WHOLE)).unwrap_or_default();
+        return Some(match v1::Readiness::from_bytes(&whole).map(Into::into) {
+            Some(Readiness::Draining(whole)) if to_text(&whole) == text => whole,
+            _ => drain,
         });
     }
     tracing::error!(
@@ -57,15 +56,39 @@ pub(super) fn stored_at(path: &Path) -> Option<u64> {
 
 /// Writes the file, or removes it if `drain` is `None`. Blocks.
 pub(super) fn store(path: &Path, drain: Option<&Drain>) -> Result<(), FileError> {
-    let author = path.with_extension(AUTHOR);
-    if let Some(drain) = drain {
-        let text = to_text(drain);
-        runtime::files::write_file(path, &text, 0o600)?;
-        let _or_anonymous =
-            runtime::files::write_file(&author, format!("{}\n{text}", drain.by), 0o600);
-        return Ok(());
+    let second = path.with_extension(WHOLE);
+    let Some(drain) = drain else {
+        return remove(path).and_then(|()| remove(&second));
+    };
+    let whole = v1::Readiness::from(Readiness::Draining(drain.clone()));
+    write_file(&second, whole.to_bytes(), 0o600)?;
+    write_file(path, to_text(drain), 0o600)
+}
+
+/// Reads the planned drain beside the drain at `path`.
+pub(super) fn load_plan(path: &Path) -> Option<PlannedDrain> {
+    let path = path.with_extension(PLAN);
+    let plan = match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+        bytes => bytes.ok().and_then(|it| v1::PlannedDrain::from_bytes(&it)),
+    };
+    let plan = plan.and_then(PlannedDrain::from_wire);
+    if plan.is_none() {
+        tracing::error!(path = %path.display(), "the planned drain can't be read; plan it again");
     }
-    let _or_missing = fs::remove_file(author);
+    plan
+}
+
+/// Like [`store`], for the planned drain.
+pub(super) fn store_plan(path: &Path, plan: Option<&PlannedDrain>) -> Result<(), FileError> {
+    let path = path.with_extension(PLAN);
+    match plan {
+        Some(plan) => write_file(&path, v1::PlannedDrain::from(plan).to_bytes(), 0o600),
+        None => remove(&path),
+    }
+}
+
+fn remove(path: &Path) -> Result<(), FileError> {
     match fs::remove_file(path) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             let text = format!("can't remove {}", path.display());
@@ -112,8 +135,9 @@ fn parse(text: &str) -> Option<Drain> {
 
 /// The name of the file in the state directory.
 pub(crate) const FILE: &str = "drain";
-/// The extension of the second file.
-const AUTHOR: &str = "author";
+/// The extensions of the other two files.
+const WHOLE: &str = "whole";
+const PLAN: &str = "planned";
 
 #[cfg(test)]
 mod tests {

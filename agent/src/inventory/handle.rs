@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
+use proto::policy::Limits;
 use proto::{
-    Drain, FailedStart, Generation, NodeState, Session, SessionId, SessionProfileId, SessionRecord,
-    Username,
+    Drain, FailedStart, Generation, NodeState, PlannedDrain, Session, SessionId, SessionProfileId,
+    SessionRecord, Username,
 };
 use runtime::files::FileError;
 use runtime::{Clock, locked};
@@ -69,6 +70,7 @@ impl Inventory {
         let drain = drain::load(&drain_file);
         let mut state = State::new(generation, max_sessions, saved, drain, clock.now());
         state.drained_at = drain::stored_at(&drain_file);
+        state.plan = drain::load_plan(&drain_file).map(Arc::new);
         Self(Arc::new(Shared {
             published: watch::Sender::new(Arc::new(state.snapshot(clock.now()))),
             state: Mutex::new(state),
@@ -228,6 +230,29 @@ impl Inventory {
             .unwrap_or_else(|panic| Err(FileError::because("the drain can't be saved", panic)))
     }
 
+    /// Replaces or cancels the planned drain. It survives a restart.
+    pub(crate) async fn set_plan(&self, plan: Option<PlannedDrain>) -> Result<(), FileError> {
+        let inventory = self.clone();
+        let saving = tokio::task::spawn_blocking(move || {
+            let file = locked(&inventory.0.drain_file);
+            drain::store_plan(&file.path, plan.as_ref())?;
+            inventory.change(|state, _| state.plan = plan.map(Arc::new));
+            Ok(())
+        });
+        saving
+            .await
+            .unwrap_or_else(|panic| Err(FileError::because("the plan can't be saved", panic)))
+    }
+
+    pub(crate) fn set_max_sessions(&self, max_sessions: Option<u32>) {
+        self.change(|state, _| state.max_sessions = max_sessions);
+    }
+
+    /// Sets the limits that apply to sessions.
+    pub(crate) fn set_limits(&self, limits: BTreeMap<SessionId, Limits>) {
+        self.change(|state, _| state.limits = limits);
+    }
+
     /// Returns the sessions, also the suspended ones.
     pub fn live_sessions(&self) -> Vec<LiveSession> {
         let (state, now) = self.lock();
@@ -261,9 +286,11 @@ impl Inventory {
         state.profiles.get(session).cloned()
     }
 
-    /// Returns the other profiles that a session may have, because its user had asked for them before it started.
-    pub(crate) fn possible_profiles(&self, session: &SessionId) -> BTreeSet<SessionProfileId> {
-        self.lock().0.history.possible_profiles(session)
+    /// Returns [`Self::profile_of`], and the others that a session may have, because its user had asked for them before it started.
+    pub(crate) fn possible_profiles(&self, session: &SessionId) -> Vec<Option<SessionProfileId>> {
+        let others = self.lock().0.history.possible_profiles(session);
+        let others = others.into_iter().map(Some);
+        others.chain([self.profile_of(session)]).collect()
     }
 
     /// Returns the accounts with which sessions were last confirmed, also by an earlier agent process.

@@ -217,6 +217,7 @@ mod tests {
             user: Username::parse("alice").unwrap(),
             state: Running,
             last_used: 0,
+            limits: proto::policy::Limits::default(),
             profile: None,
             client: proto::Client::default(),
         };

@@ -4,6 +4,7 @@ pub(super) mod admission;
 mod attempts;
 mod blame;
 mod calls;
+mod drains;
 mod entry;
 mod problems;
 mod starts;
@@ -12,14 +13,15 @@ mod withdrawal;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto::notice::Notices;
-use proto::v1::ClientKind;
+use proto::v1::{ClientKind, Limits};
 use proto::{
-    AtDeadline, AttemptStage, Client, Counts, Demand, Drain, Generation, Load, NodeState, Problem,
-    Readiness, Session, SessionId, SessionProfileId, SessionRecord, SessionState, StartReport,
-    Username, Version,
+    AttemptStage, Client, Counts, Demand, Drain, Generation, Load, NodeState, PlannedDrain,
+    Problem, Readiness, Session, SessionId, SessionProfileId, SessionRecord, SessionState,
+    StartReport, Username, Version,
 };
 
 use super::demand::{LiveSession, Measurement};
@@ -62,7 +64,9 @@ pub(super) struct State {
     utc_offset: i64,
     pub(super) measurement: Option<Measurement>,
     /// The maximum number of sessions, including suspended ones and reservations.
-    max_sessions: Option<u32>,
+    pub(super) max_sessions: Option<u32>,
+    pub(super) limits: BTreeMap<SessionId, Limits>,
+    pub(super) plan: Option<Arc<PlannedDrain>>,
     pub(super) drain: Option<Drain>,
     /// When it was ordered, as Unix time.
     pub(super) drained_at: Option<u64>,
@@ -240,6 +244,8 @@ impl State {
         self.was_read = true;
         self.read_error = None;
         self.utc_offset = reading.utc_offset;
+        let seen_before =
+            BTreeSet::from_iter(self.history.sessions().filter(|_| is_first).cloned());
         let rows = reading.sessions.iter().chain(&reading.unconfirmed);
         self.has_unsaved |= self.history.see(rows, now.uptime);
         self.has_unsaved |= self.history.set_owners(mem::take(&mut reading.owners));
@@ -253,8 +259,11 @@ impl State {
                 }
                 known.updated(record, now.instant)
             } else if is_first {
-                // It may have started while no agent ran.
-                if !self.profiles.contains_key(&id) && record.summary().is_resumable() {
+                // It may have started while no agent ran. An older session must not get a profile, and with it a limit.
+                if !seen_before.contains(&id)
+                    && !self.profiles.contains_key(&id)
+                    && record.summary().is_resumable()
+                {
                     self.use_reservation(&record);
                 }
                 self.note_working_profile(&record, now);
@@ -275,7 +284,8 @@ impl State {
             self.sessions.insert(id, entry);
         }
         for id in previous.keys() {
-            self.starts.end(id, self.drain.is_some(), now.instant);
+            let is_forced = self.current_drain(now).is_some();
+            self.starts.end(id, is_forced, now.instant);
         }
         let n_profiles = self.profiles.len();
         let unconfirmed: BTreeSet<_> = reading.unconfirmed.iter().map(|row| &row.id).collect();
@@ -374,7 +384,7 @@ impl State {
     /// Returns the user's sessions that can be resumed, the preferred one first. Empty if the
     /// drain does not allow resuming.
     pub(super) fn resumable(&self, user: &Username, now: Now) -> Vec<SessionRecord> {
-        let drain = self.drain.as_ref();
+        let drain = self.current_drain(now);
         if drain.is_some_and(|drain| drain.is_closed(now.since_epoch)) {
             return Vec::new();
         }
@@ -411,6 +421,7 @@ impl State {
                 kind: self.clients.kind_of(id),
                 ..entry.record.last_client()
             },
+            limits: self.limits.get(id).copied().unwrap_or_default(),
             ..entry.session()
         });
         let xpra = self.xpra.values().map(|(session, _)| session.clone());
@@ -424,7 +435,11 @@ impl State {
                 demand: self.demand(now.instant),
                 readiness: self.readiness(now),
                 shutdown_at: self.shutdown.as_ref().map(|shutdown| shutdown.at),
-                drained_at: self.drained_at,
+                drained_at: self.present_drain(now).and(self.drained_at),
+                planned: self.plan(now).cloned(),
+                closes_soon: self
+                    .plan(now)
+                    .is_some_and(|plan| plan.is_near(now.since_epoch)),
             },
             maintenance: self.maintenance(now),
             profiles: self.count_by_profile(),
@@ -535,11 +550,8 @@ impl State {
             let reason = NOT_YET_READ.to_owned();
             return Readiness::NotReady { reason };
         }
-        if let Some(drain) = &self.drain {
-            let has_ended = drain.due(now.since_epoch) == Some(AtDeadline::Accept);
-            if !has_ended {
-                return Readiness::Draining(drain.clone());
-            }
+        if let Some(drain) = self.current_drain(now) {
+            return Readiness::Draining(drain);
         }
         // After the drain, because operators often create this file during one.
         if let Some(file) = self.barrier {
@@ -550,18 +562,6 @@ impl State {
         match self.max_sessions {
             Some(max) if n_sessions >= max => Readiness::Full,
             _ => Readiness::Ready,
-        }
-    }
-
-    /// Returns the drain or the shutdown of which users are warned.
-    fn maintenance(&self, now: Now) -> Option<Drain> {
-        let drain = self
-            .drain
-            .clone()
-            .filter(|drain| drain.due(now.since_epoch).is_none());
-        match &self.shutdown {
-            Some(shutdown) => Some(shutdown.combined_with(drain)),
-            None => drain,
         }
     }
 

@@ -51,6 +51,7 @@ mod tests {
             user: Username::parse(user).unwrap(),
             state: SessionState::Running,
             last_used: 0,
+            limits: proto::policy::Limits::default(),
             profile: None,
             client: proto::Client::default(),
         };

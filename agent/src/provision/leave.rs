@@ -175,11 +175,14 @@ async fn export_usage(
     clock: &Clock,
 ) -> Result<()> {
     let now = clock.now().as_secs();
-    let mut report = Report::new(&Key::ALL, times::local_days(KEPT_DAYS, now));
+    let mut report = Report::new(
+        &[Key::Day, Key::User, Key::Profile, Key::Server],
+        times::local_days(KEPT_DAYS, now),
+    );
     let usage = read(report.time()).await?;
     report.add(node.as_str(), &usage);
     let path = dir.join(format!("x2go-usage-{node}-{now}.csv"));
-    files::write_file(&path, report.to_csv(), files::PRIVATE)?;
+    files::write_file(&path, report.to_csv(&report.rows()), files::PRIVATE)?;
     say(&format!(
         "A copy of this server's usage is in {}",
         path.display()
@@ -308,6 +311,8 @@ mod tests {
                 readiness,
                 shutdown_at: None,
                 drained_at: None,
+                planned: None,
+                closes_soon: false,
             };
             let found = reason_to_wait(Some(&state)).ok();
             assert_eq!(found.map(|reason| reason.is_none()), is_empty, "{state:?}");

@@ -20,12 +20,19 @@ impl AgentService {
             return Ok(caller.node.to_string());
         }
         let user = self.proofs.account(caller, proof).await?;
+        let rules = self.rules.rules();
         let roles = StaffRole::ALL.into_iter();
         let groups = roles
             .filter(|role| role.allows(permission))
-            .map(|role| self.group_of(role))
+            .map(|role| match role {
+                StaffRole::Operator => rules.staff.operators.as_str(),
+                StaffRole::HelpDesk => rules.staff.help_desk.as_str(),
+            })
             .filter(|group| !group.is_empty());
         let groups = Vec::from_iter(groups);
+        if groups.is_empty() {
+            return Err(ProofError::NoGroup.into());
+        }
         let mut are_known = true;
         for group in &groups {
             match host::is_member(&user, group).await {
@@ -40,12 +47,5 @@ impl AgentService {
         } else {
             ProofError::GroupsUnknown { user, group }.into()
         })
-    }
-
-    fn group_of(&self, role: StaffRole) -> &str {
-        match role {
-            StaffRole::Operator => &self.staff_groups.operators,
-            StaffRole::HelpDesk => &self.staff_groups.help_desk,
-        }
     }
 }

@@ -7,6 +7,7 @@ use crate::access::authorise::Denied;
 use crate::access::login_proof::ProofError;
 use crate::operations::OperationError;
 use crate::queue::QueueFull;
+use crate::rules::policies::PolicyError;
 use crate::shim_client::ShimError;
 
 /// Why a request failed.
@@ -28,6 +29,8 @@ pub(super) enum ServiceError {
     Drain(#[from] DrainWireError),
     #[error("{source}: the time on this server is {now}")]
     Deadline { source: DeadlineError, now: String },
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
     #[error("the message is empty, or is not one line of at most 500 bytes")]
     Message,
     #[error(transparent)]
@@ -50,9 +53,9 @@ impl From<ServiceError> for Status {
     fn from(error: ServiceError) -> Self {
         let code = match &error {
             ServiceError::Denied(Denied::NoCertificate) => Code::Unauthenticated,
-            ServiceError::Denied(Denied::Role { .. }) | ServiceError::Proof(_) => {
-                Code::PermissionDenied
-            }
+            ServiceError::Denied(Denied::Role { .. })
+            | ServiceError::Proof(_)
+            | ServiceError::Policy(_) => Code::PermissionDenied,
             ServiceError::User(_)
             | ServiceError::Node(_)
             | ServiceError::Session(_)

@@ -1,14 +1,19 @@
 //! Handlers of the RPCs about the steps of a login.
 
+use std::collections::HashMap;
+
 use pki::Subject;
-use proto::{Permission, Step, Username, v1};
+use proto::policy::MAX_CHECKED_PROFILES;
+use proto::{Permission, SessionProfileId, Step, Username, v1};
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tonic::Request;
 
 use super::AgentService;
 use super::status::ServiceError;
 use crate::access::authorise::{Rpc, authorise};
-use crate::host::programs;
+use crate::host::{LOOK_UP_TIMEOUT, programs};
+use crate::rules::Limited;
 use crate::steps::{Methods, Needs, port_of};
 
 impl AgentService {
@@ -56,12 +61,13 @@ impl AgentService {
             commands.retain(|command| programs::is_missing(command));
             commands
         });
+        let rules = self.rules.rules();
         Ok(v1::MissingProgramsResponse {
             missing: looking.await.unwrap_or_default(),
-            limited_profiles: self.limited_profiles.clone(),
-            idle_limited_profiles: self.idle_limited_profiles.clone(),
+            limited_profiles: rules.suspended.profiles(),
+            idle_limited_profiles: rules.idle.profiles(),
             runs_steps: self.steps.are_needed(),
-            staff_groups: Some(self.staff_groups.clone()),
+            staff_groups: Some(rules.staff.clone()),
         })
     }
 
@@ -75,12 +81,18 @@ impl AgentService {
             target,
             proof,
             runs_login,
+            profiles,
         } = request.into_inner();
         let user = Username::parse(&user)?;
         tracing::info!(%user, by = %caller.node, "checking the steps of a login");
+        let mut limits = HashMap::new();
         let steps = match self.permit_check(&caller, &user, proof.as_ref()).await {
             Ok(()) => {
-                let mut steps = self.steps.of_login(&user, target.into()).await;
+                let mut steps;
+                (steps, limits) = tokio::join!(
+                    self.steps.of_login(&user, target.into()),
+                    self.limits_of(&user, profiles)
+                );
                 self.inventory.set_obstacles(self.steps.obstacles());
                 if runs_login {
                     self.steps.run_login(&user, &mut steps).await;
@@ -96,7 +108,25 @@ impl AgentService {
         };
         Ok(v1::CheckLoginResponse {
             steps: steps.into_iter().map(Into::into).collect(),
+            limits,
         })
+    }
+
+    /// Returns the limits of a new session, for those profiles that have any.
+    async fn limits_of(
+        &self,
+        user: &Username,
+        mut profiles: Vec<String>,
+    ) -> HashMap<String, v1::Limits> {
+        profiles.truncate(MAX_CHECKED_PROFILES);
+        let sessions = Vec::from_iter(profiles.iter().map(|id| Limited {
+            user: user.clone(),
+            profiles: vec![SessionProfileId::parse(id).ok()],
+        }));
+        let rules = self.rules.rules();
+        let found = timeout(LOOK_UP_TIMEOUT, rules.limits_of(&sessions)).await;
+        let all = profiles.into_iter().zip(found.unwrap_or_default());
+        all.filter(|(_, limits)| !limits.is_empty()).collect()
     }
 
     /// Operators, the help desk and the user may ask.

@@ -234,6 +234,8 @@ mod tests {
             readiness: Readiness::Ready,
             shutdown_at: None,
             drained_at: None,
+            planned: None,
+            closes_soon: false,
         };
         Arc::new(Snapshot {
             shortage: None,

@@ -155,6 +155,7 @@ async fn report(inventory: &Inventory, names: &mut BTreeMap<u32, Username>) {
                 user: user.clone(),
                 state: SessionState::Running,
                 last_used: 0,
+                limits: proto::policy::Limits::default(),
                 profile: None,
                 client: proto::Client::default(),
             });

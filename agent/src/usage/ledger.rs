@@ -260,6 +260,7 @@ mod tests {
             last_used: EPOCH + changed.parse::<u64>().unwrap(),
             profile: Some(SessionProfileId::parse("farm").unwrap()),
             client: proto::Client::default(),
+            limits: proto::policy::Limits::default(),
         };
         [(session.id.clone(), session)].into()
     }

@@ -69,6 +69,7 @@ async fn usage_agrees_with_a_seeded_history() {
             names,
             seconds,
             peak,
+            users: 1,
         }));
         assert_eq!(
             (report.rows(), 6),
@@ -91,6 +92,7 @@ fn change(sessions: &mut BTreeMap<SessionId, Session>, random: &mut Rng, now: u6
                     user,
                     state,
                     last_used: now,
+                    limits: proto::policy::Limits::default(),
                     profile: None,
                     client: Client::default(),
                 },

@@ -6,6 +6,7 @@ mod drained;
 mod postgres;
 mod program;
 mod proofs;
+mod rules;
 mod session_database;
 mod tunnels;
 

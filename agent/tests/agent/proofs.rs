@@ -277,6 +277,7 @@ async fn account_is_checked_only_for_its_user_or_an_operator() {
             user: "alice".to_owned(),
             target: None,
             runs_login: false,
+            profiles: Vec::new(),
             proof,
         };
         let answer = server.client(Role::Broker).check_login(request).await;
@@ -313,6 +314,7 @@ async fn each_role_gives_only_its_own_orders() {
             user: "alice".to_owned(),
             target: None,
             runs_login: false,
+            profiles: Vec::new(),
             proof: proof(),
         };
         let steps = broker.check_login(check).await.unwrap().into_inner().steps;

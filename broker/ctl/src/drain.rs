@@ -1,20 +1,26 @@
 //! `x2gobrokerctl drain` and `undrain`.
 
+use std::sync::Mutex;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use broker::cli::terminal::{note, print};
+use broker::farm::names::first_names;
 use clap::{Args, ValueEnum};
+use pki::IdentityWatch;
 use proto::limits::MAX_REASON_CHARS;
-use proto::v1::SetDrainRequest;
-use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness};
-use runtime::Clock;
+use proto::{
+    AtDeadline, Counts, Deadline, DeadlineError, Drain, DrainCall, DrainOrder, NodeState, Readiness,
+};
+use runtime::{Clock, locked};
 use serde_json::json;
 use tokio::time::timeout;
+use tonic::{Code, Status};
 
 use crate::agent::{Agent, for_each, order};
 use crate::farm::Selection;
-use crate::output::{AGENT_TIMEOUT, Answer, PROGRAM, summary};
+use crate::members::MemberOptions;
+use crate::output::{AGENT_TIMEOUT, Answer, PROGRAM, ask_all, summary};
 use crate::{report, when};
 
 #[derive(Clone, Debug, Args)]
@@ -32,8 +38,8 @@ pub(crate) struct Options {
     reason: String,
 
     /// One-line message for the users of the server. With --then suspend or terminate, users are
-    /// warned even without this option: immediately, and again ten minutes and one minute before
-    /// the deadline.
+    /// warned even without this option: immediately, and again a day, ten minutes and one minute
+    /// before the deadline.
     #[arg(
         long,
         value_name = "TEXT",
@@ -42,19 +48,38 @@ pub(crate) struct Options {
     )]
     message: String,
 
-    /// Deadline of the drain, at most 30 days ahead: a duration (90s, 30m, 2h, 1d), a local time
-    /// (18:00, "2026-12-28 18:00") or a timestamp with a time zone (2026-12-01T18:00:00Z).
+    /// Announce the drain now, and begin it then, at most a year ahead. WHEN is a duration from now (90s, 30m, 2h, 1d), a local
+    /// time (18:00, "2026-12-28 18:00") or a timestamp with a time zone (2026-12-01T18:00:00Z).
+    #[arg(long, value_name = "WHEN", conflicts_with = "wait")]
+    from: Option<String>,
+
+    /// Accept new sessions again at this time, at most 30 days after the beginning. A time without a date is the first one after
+    /// the beginning and the deadline.
+    #[arg(long, value_name = "WHEN")]
+    until: Option<String>,
+
+    /// Deadline for the sessions, at most 30 days after the beginning [default with --from and --then: the beginning].
     #[arg(long, value_name = "WHEN", requires = "then")]
     deadline: Option<String>,
 
     /// Action to take at the deadline.
-    #[arg(long, value_name = "ACTION", value_enum, requires = "deadline")]
+    #[arg(long, value_name = "ACTION", value_enum)]
     then: Option<Then>,
 
     /// Wait until no sessions are running, and show the remaining count. Interrupting the command
     /// does not cancel the drain.
     #[arg(long)]
     pub(crate) wait: bool,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct UndrainOptions {
+    #[command(flatten)]
+    pub(crate) servers: Selection,
+
+    /// Cancel the planned drain instead, or end it early.
+    #[arg(long)]
+    planned: bool,
 }
 
 /// The action at the deadline.
@@ -70,31 +95,125 @@ enum Then {
     Terminate,
 }
 
-/// Sets the drain of a server, or ends it if `drain` is None. Returns the new status.
-pub(crate) async fn set(mut agent: Agent, drain: Option<Drain>) -> Result<Answer> {
-    let is_drain = drain.is_some();
-    let has_message = drain.as_ref().is_some_and(|it| !it.message.is_empty());
-    let request = drain.map_or_else(SetDrainRequest::default, Into::into);
-    let answer = order(AGENT_TIMEOUT, agent.client.set_drain(request)).await?;
-    let state = answer
-        .state
-        .context("the answer of the agent contains no state")?;
-    let NodeState { readiness, .. } = NodeState::try_from(state)?;
-    let mut text = report::state(&readiness, Clock::system().since_epoch());
-    if is_drain && !matches!(readiness, Readiness::Draining(_)) {
-        // The agent has a more urgent problem, and reports only that.
-        text += "; the drain is saved and applies afterwards";
+/// Gives the order to the servers, and says at once what follows from it.
+pub(crate) async fn run(
+    members: &MemberOptions,
+    identity: &IdentityWatch,
+    servers: &Selection,
+    order: DrainOrder,
+    json: bool,
+) -> Result<String> {
+    let agents = members.agents(identity, servers).await?;
+    let states = Mutex::new(Vec::new());
+    let give = async |mut agent: Agent| {
+        let state = give_order(&mut agent, order.clone()).await?;
+        let answer = describe(&agent.node, &order, &state);
+        locked(&states).push((agent.node, state.counts));
+        Ok(answer)
+    };
+    let text = ask_all(json, agents, give).await;
+    let (drain, from) = match &order {
+        DrainOrder::Start(drain) => (drain, None),
+        DrainOrder::Plan(plan) => (&plan.drain, Some(plan.from)),
+        DrainOrder::End | DrainOrder::CancelPlan => return text,
+    };
+    let (servers, counts): (Vec<String>, Vec<Counts>) = locked(&states).drain(..).unzip();
+    if servers.is_empty() {
+        return text;
     }
-    let server = &agent.node;
-    let is_message_lost =
-        has_message && matches!(&readiness, Readiness::Draining(it) if it.message.is_empty());
-    let too_old =
-        || format!("{server}: its agent is too old for --message; run x2gobrokerctl message");
-    Ok(Answer {
+    if let Some(deadline) = drain.eviction() {
+        note(PROGRAM, &effect_of(deadline, &counts));
+    }
+    let drained = Selection {
+        servers,
+        ..Selection::default()
+    };
+    // With --node, no broker is asked.
+    if let Ok(replicas) = members.replicas(identity)
+        && let Ok(Ok(closed @ [_, ..])) =
+            timeout(CHECK_EVERY, replicas.closed_profiles(&drained, from))
+                .await
+                .as_ref()
+                .map(Result::as_deref)
+    {
+        let names = first_names(closed.iter().map(String::as_str));
+        let when = match from {
+            Some(_) => "during this drain",
+            None => "from now on; to close later instead, run undrain, and then drain --from WHEN",
+        };
+        note(
+            PROGRAM,
+            &format!("warning: no server takes new sessions of the profile {names} {when}"),
+        );
+    }
+    text
+}
+
+async fn give_order(agent: &mut Agent, wanted: DrainOrder) -> Result<NodeState> {
+    let call = async {
+        match wanted.into_call(None) {
+            DrainCall::Set(request) => agent.client.set_drain(request).await,
+            DrainCall::Plan(request) => {
+                agent
+                    .client
+                    .plan_drain(request)
+                    .await
+                    .map_err(|status| match status.code() {
+                        Code::Unimplemented => Status::unimplemented(NO_PLANS),
+                        _ => status,
+                    })
+            }
+        }
+    };
+    let state = order(AGENT_TIMEOUT, call).await?.state;
+    Ok(state
+        .context("the answer of the agent contains no state")?
+        .try_into()?)
+}
+
+fn describe(server: &str, order: &DrainOrder, state: &NodeState) -> Answer {
+    let now = Clock::system().since_epoch();
+    let mut text = report::state(state, now);
+    let lacks_end =
+        |now: &Drain, wanted: &Drain| state.planned.is_none() && now.until != wanted.until;
+    let error = match (order, &state.readiness) {
+        (DrainOrder::Start(wanted), Readiness::Draining(now)) if lacks_end(now, wanted) => Some(
+            "its agent is too old for --until with a deadline, so it stays drained until undrain",
+        ),
+        (DrainOrder::Start(_), Readiness::NotReady { .. } | Readiness::Leaving) => {
+            // The agent has a more urgent problem, and reports only that.
+            text += "; the drain is saved and applies afterwards";
+            None
+        }
+        (DrainOrder::End, _)
+            if state
+                .planned
+                .as_ref()
+                .is_some_and(|plan| plan.has_begun(now)) =>
+        {
+            Some("its planned drain still holds; to end that, add --planned")
+        }
+        _ => None,
+    };
+    Answer {
         text: format!("{server} is {text}\n"),
         json: json!({"server": server, "state": text}),
-        error: is_message_lost.then(too_old),
-    })
+        error: error.map(|error| format!("{server}: {error}")),
+    }
+}
+
+/// Says what a deadline does to the sessions, with the numbers of each server.
+fn effect_of(deadline: Deadline, counts: &[Counts]) -> String {
+    let sum = |count: fn(&Counts) -> u32| counts.iter().map(count).fold(0, u32::saturating_add);
+    let (running, suspended) = (sum(|it| it.active), sum(|it| it.suspended));
+    let effect = match deadline.action {
+        AtDeadline::Terminate => "terminated, and their unsaved work is lost",
+        _ => "suspended, and can't be resumed until the drain ends",
+    };
+    let at = times::local_time(deadline.at);
+    format!(
+        "at {at}, the sessions that are left will be {effect}; now, {running} are running and {suspended} suspended"
+    )
 }
 
 /// Prints a line whenever the number of sessions changes, until none runs. With JSON, only waits.
@@ -170,31 +289,64 @@ fn progress(state: Option<&NodeState>) -> Result<Progress> {
 }
 
 impl Options {
-    /// Returns the drain that these options describe.
-    pub(crate) fn drain(&self, now: Duration) -> Result<Drain> {
+    pub(crate) fn order(&self, now: Duration) -> Result<DrainOrder> {
         if self.reason.chars().count() > MAX_REASON_CHARS {
             note(
                 PROGRAM,
                 &format!("--reason is cut to {MAX_REASON_CHARS} characters"),
             );
         }
-        let mut drain = Drain::new(&self.reason).with_message(&self.message)?;
-        if let Some((text, then)) = self.deadline.as_ref().zip(self.then) {
+        let time = |option: &str, text: &Option<String>, after: Option<u64>| {
+            let parsed = text.as_ref().map(|text| {
+                when::moment(text, now, after)
+                    .with_context(|| format!("--{option}: {EXPECTED_TIME}"))
+            });
+            parsed.transpose()
+        };
+        let from = time("from", &self.from, None)?;
+        // The deadline may be the beginning.
+        let at = time(
+            "deadline",
+            &self.deadline,
+            from.map(|from| from.saturating_sub(1)),
+        )?
+        .or(from);
+        let deadline = self.then.map(|then| {
             let action = match then {
                 Then::Accept => AtDeadline::Accept,
                 Then::Suspend => AtDeadline::Suspend,
                 Then::Terminate => AtDeadline::Terminate,
             };
-            let at = when::deadline(text, now).context(
-                "--deadline: expected a duration such as 90s, 30m, 2h or 1d, or a time such as 18:00, \
-                 \"2026-12-28 18:00\" or 2026-12-01T18:00:00Z",
-            )?;
-            drain.deadline = Some(Deadline { at, action }.check(now)?);
-        }
-        Ok(drain)
+            let at = at.context("--then needs --deadline <WHEN> or --from <WHEN>");
+            at.map(|at| Deadline { at, action })
+        });
+        let drain = Drain {
+            deadline: deadline.transpose()?,
+            until: time("until", &self.until, at)?,
+            ..Drain::new(&self.reason).with_message(&self.message)?
+        };
+        DrainOrder::new(drain, from, now).map_err(|error| match error {
+            DeadlineError::EndsEarly | DeadlineError::BeforeBeginning => {
+                anyhow!("{error}; each duration counts from now")
+            }
+            _ => error.into(),
+        })
     }
 }
 
+impl UndrainOptions {
+    pub(crate) fn order(&self) -> DrainOrder {
+        if self.planned {
+            DrainOrder::CancelPlan
+        } else {
+            DrainOrder::End
+        }
+    }
+}
+
+const EXPECTED_TIME: &str = "expected a duration such as 90s, 30m, 2h or 1d, or a time such as 18:00, \
+    \"2026-12-28 18:00\" or 2026-12-01T18:00:00Z; a time that the change to summer time skips does not exist";
+const NO_PLANS: &str = "its agent is too old for planned drains, so nothing has changed there; update x2gobroker-agent";
 /// Pause between two checks, and timeout of each.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
@@ -203,7 +355,9 @@ mod tests {
     use std::time::Duration;
 
     use clap::Parser as _;
-    use proto::{AtDeadline, Counts, Deadline, Drain, Generation, NodeState, Readiness, Version};
+    use proto::{
+        AtDeadline, Counts, Deadline, Drain, DrainOrder, Generation, NodeState, Readiness, Version,
+    };
 
     use super::progress;
     use crate::{Command, Ctl};
@@ -212,11 +366,11 @@ mod tests {
     const NOW: Duration = Duration::from_secs(1_795_885_200);
     const HOUR: u64 = 3600;
 
-    fn drain(options: &str) -> Result<Drain, String> {
+    fn drain(options: &str) -> Result<DrainOrder, String> {
         let line = format!("x2gobrokerctl --node s1 drain {options}");
         let parsed = Ctl::try_parse_from(line.split_whitespace());
         match parsed.map_err(|error| error.to_string())?.command {
-            Command::Drain(options) => options.drain(NOW).map_err(|error| error.to_string()),
+            Command::Drain(options) => options.order(NOW).map_err(|error| error.to_string()),
             other => panic!("{other:?}"),
         }
     }
@@ -239,6 +393,7 @@ mod tests {
                 "--reason disks --deadline 18:00 --then accept",
                 with(AtDeadline::Accept),
             ),
+            ("--reason disks --until 1h", with(AtDeadline::Accept)),
             ("--message Hi", Drain::default().with_message("Hi").unwrap()),
             (
                 "--reason=disks --deadline=60m --then=suspend",
@@ -249,7 +404,36 @@ mod tests {
                 with(AtDeadline::Terminate),
             ),
         ] {
-            assert_eq!(drain(options), Ok(expected), "{options}");
+            assert_eq!(drain(options), Ok(DrainOrder::Start(expected)), "{options}");
+        }
+    }
+
+    #[test]
+    fn times_without_a_date_follow_the_beginning() {
+        for (options, deadline, until) in [
+            ("--then terminate --until 12:00Z", Some(0), 4),
+            (
+                "--deadline 08:00Z --then suspend --until 06:00Z",
+                Some(0),
+                22,
+            ),
+            (
+                "--deadline 13:00Z --then suspend --until 12:00Z",
+                Some(5),
+                28,
+            ),
+            ("--until 12:00Z", None, 4),
+        ] {
+            let Ok(DrainOrder::Plan(plan)) = drain(&format!("--from 2027-01-19T08:00Z {options}"))
+            else {
+                panic!("{options}");
+            };
+            let hours = |at: u64| (at - plan.from) / HOUR;
+            let found = (
+                plan.drain.deadline.map(|it| hours(it.at)),
+                plan.drain.until.map(hours),
+            );
+            assert_eq!(found, (deadline, Some(until)), "{options}");
         }
     }
 
@@ -268,6 +452,7 @@ mod tests {
                 "--deadline 2026-11-28T16:59:59Z --then accept",
                 "not in the future",
             ),
+            ("--from 10d --until 4h", "each duration counts from now"),
             ("--deadline 31d --then accept", "more than 30 days ahead"),
         ] {
             let error = drain(options).unwrap_err();
@@ -291,6 +476,8 @@ mod tests {
                 readiness,
                 shutdown_at: None,
                 drained_at: None,
+                planned: None,
+                closes_soon: false,
             };
             progress(Some(&state))
                 .ok()

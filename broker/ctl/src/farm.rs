@@ -63,7 +63,7 @@ impl Selection {
         StatusRequest {
             servers: self.servers.clone(),
             labels: self.labels.join(" "),
-            with_profiles: false,
+            ..StatusRequest::default()
         }
     }
 
@@ -143,6 +143,19 @@ impl Replicas {
     /// Returns the selected servers, or all.
     pub(crate) async fn status(&self, selection: &Selection) -> Result<StatusResponse> {
         self.ask_for_status(selection.request()).await
+    }
+
+    /// Returns the profiles that a drain of these servers leaves without any: from a Unix time on, or from now on.
+    pub(crate) async fn closed_profiles(
+        &self,
+        drained: &Selection,
+        from: Option<u64>,
+    ) -> Result<Vec<String>> {
+        let request = StatusRequest {
+            drain_from: from.or(Some(0)),
+            ..drained.request()
+        };
+        Ok(self.ask_for_status(request).await?.closed_profiles)
     }
 
     async fn ask_for_status(&self, request: StatusRequest) -> Result<StatusResponse> {

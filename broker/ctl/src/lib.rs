@@ -26,10 +26,12 @@ mod when;
 
 use std::env;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use broker::cli::program::{block_on, end_tool};
 use broker::cli::terminal::print;
+use broker::operator_service::ServerState;
 use broker::telemetry::log::Log;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -39,11 +41,14 @@ use proto::BrokerUser;
 use proto::operator::SessionsRequest;
 use serde_json::json;
 
+use agent::Agent;
 use farm::Selection;
 use members::{DEADLINE, MemberOptions, NODE_OR_SERVERS};
 use operate::Act;
 use output::{AGENT_TIMEOUT, PROGRAM, ask_all, render};
 use runtime::Clock;
+
+const RULES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Inspect and control an X2Go farm.
 ///
@@ -98,6 +103,8 @@ enum Command {
     /// refuses the user, and 2 if the command line is invalid.
     CheckLogin(check_login::Options),
     /// Show the servers and brokers of the farm and the room for each profile, or one server in detail with --node.
+    ///
+    /// For a single server, it also shows the limits in force.
     Status(Selection),
     /// List sessions, including the last known sessions of servers that are down.
     ///
@@ -111,7 +118,7 @@ enum Command {
     Explain(events::ExplainOptions),
     /// Show recent logins and server state changes.
     Events(events::Options),
-    /// Show for how many hours sessions were running, and the most that ran at once.
+    /// Show for how many hours sessions were running, the most that ran at once, and the number of users.
     ///
     /// This covers all servers unless you select some, and includes sessions that are still running.
     /// It also covers servers that are gone, as far as this host has saved their usage; see USAGE HISTORY.
@@ -128,12 +135,17 @@ enum Command {
     Desktops(desktops::Options),
     /// Stop accepting new sessions on the selected servers.
     ///
-    /// Existing sessions keep running. A drain lasts until `undrain` or, with --then accept, until
-    /// its deadline. It survives agent restarts. A new drain replaces the previous drain and its
-    /// deadline.
+    /// Existing sessions keep running, unless you set --then. A drain lasts until `undrain` or --until,
+    /// and survives restarts. A new drain replaces the previous one.
+    ///
+    /// With --from, the drain is only planned. Users see the date at once, and during the last day, new
+    /// sessions prefer other servers. Each server has one plan, which `drain` and `undrain` leave alone;
+    /// `undrain --planned` cancels or ends it.
     Drain(drain::Options),
     /// Accept new sessions on the selected servers again.
-    Undrain(Selection),
+    ///
+    /// This leaves a planned drain as it is, even one that has begun; see --planned.
+    Undrain(drain::UndrainOptions),
     /// Give users new desktops elsewhere, instead of letting them wait for a server.
     ///
     /// Users whose desktop is on a server that can't resume it are asked to try again, for as long
@@ -273,7 +285,18 @@ impl Ctl {
                 }
                 None => {
                     let farm = members.replicas(identity)?.farm_status(servers).await?;
-                    render(json, &farm, |farm| report::status(farm, now))
+                    let mut text = render(json, &farm, |farm| report::status(farm, now))?;
+                    if let ([one], [_], false) = (&*farm.servers, &*servers.servers, json)
+                        && ServerState::of(one).is_live()
+                    {
+                        let mut agent = Agent::new(&one.node, one.agent.parse()?, identity)?;
+                        text += &match tokio::time::timeout(RULES_TIMEOUT, agent.status()).await {
+                            Ok(Ok(status)) => format!("\n{}", server::rules(&status)),
+                            _ => "\nIts limits are not known, because its agent does not answer.\n"
+                                .to_owned(),
+                        };
+                    }
+                    Ok(text)
                 }
             },
             Command::Sessions(options) => {
@@ -310,16 +333,17 @@ impl Ctl {
                 .await
             }
             Command::Drain(options) => {
-                let new_drain = options.drain(now)?;
-                let agents = members.agents(identity, &options.servers).await?;
-                ask_all(json, agents, |agent| {
-                    drain::set(agent, Some(new_drain.clone()))
-                })
+                drain::run(
+                    members,
+                    identity,
+                    &options.servers,
+                    options.order(now)?,
+                    json,
+                )
                 .await
             }
-            Command::Undrain(servers) => {
-                let agents = members.agents(identity, servers).await?;
-                ask_all(json, agents, |agent| drain::set(agent, None)).await
+            Command::Undrain(options) => {
+                drain::run(members, identity, &options.servers, options.order(), json).await
             }
             Command::StopWaiting { server } => {
                 let replicas = members.replicas(identity)?.stop_waiting(server).await?;

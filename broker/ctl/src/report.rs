@@ -7,11 +7,11 @@ use std::time::Duration;
 use broker::farm::names::first_names;
 use broker::operator_service::summary;
 use broker::operator_service::text::{
-    ago, client, details, hang, is_found_by, remaining, session_need, user_load,
+    ago, client, details, hang, is_found_by, limits, remaining, session_need, user_load,
 };
-use broker::operator_service::{ServerState, live_state};
+use broker::operator_service::{ServerState, live_state, planned_drain};
 use clap::{Args, ValueEnum};
-use proto::Readiness;
+use proto::NodeState;
 use proto::operator::{ProfileCapacity, Server, Session, SessionsRequest};
 
 use crate::farm::{FarmStatus, ReplicaStatus};
@@ -102,7 +102,8 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
         text += &table(["BROKER", "STATE", "CERT", "VERSION"], replicas);
     }
     text += &profiles(&farm.profiles);
-    let problems = summary(&farm.problems);
+    let mut problems = summary(&farm.problems);
+    problems.retain(|(_, problem)| !problem.is_note());
     if problems.is_empty() {
         return text;
     }
@@ -150,8 +151,11 @@ fn profiles(profiles: &[ProfileCapacity]) -> String {
 }
 
 /// Describes the state that an agent reports.
-pub(crate) fn state(readiness: &Readiness, now: Duration) -> String {
-    let server = live_state(readiness);
+pub(crate) fn state(state: &NodeState, now: Duration) -> String {
+    let server = Server {
+        planned: planned_drain(state),
+        ..live_state(&state.readiness)
+    };
     format!("{}{}", server.state, details(&server, now.as_secs()))
 }
 
@@ -170,6 +174,7 @@ pub(crate) fn session_details(sessions: &[Session], now: Duration) -> String {
             session.node,
             client(session)
         );
+        text.extend(limits(session).map(|limits| limits + "\n"));
         text.extend(hang(session).map(|advice| advice + "\n"));
     }
     text

@@ -13,6 +13,8 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         .state
         .clone()
         .context("the answer of the agent contains no state")?;
+    let state = NodeState::try_from(state)?;
+    let summary = report::state(&state, Clock::system().since_epoch());
     let NodeState {
         generation,
         version,
@@ -22,14 +24,12 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         readiness,
         shutdown_at,
         drained_at: _,
-    } = NodeState::try_from(state)?;
+        planned,
+        closes_soon: _,
+    } = state;
     let mut text = format!(
         "{}: {}\nagent {}, generation {}, version {}\n",
-        status.node,
-        report::state(&readiness, Clock::system().since_epoch()),
-        status.software_version,
-        generation,
-        version.0
+        status.node, summary, status.software_version, generation, version.0
     );
     text += &format!(
         "sessions: {} running, {} suspended, {} started in the last 30 s, {} reserved\n",
@@ -39,6 +39,9 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         && !drain.by.is_empty()
     {
         text += &format!("drained by: {}\n", drain.by);
+    }
+    if let Some(plan) = planned {
+        text += &format!("drain planned by: {}\n", plan.drain.by);
     }
     if let Some(at) = shutdown_at {
         text += &format!("shutdown: scheduled for {}\n", times::local_time(at));
@@ -54,6 +57,7 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         (false, 0) => "temporary keys: disabled\n".to_owned(),
         (false, n_keys) => format!("temporary keys: disabled, {n_keys} still installed\n"),
     };
+    text += &rules(status);
     if status.gossip_percent >= LARGE_GOSSIP_PERCENT {
         text += &format!(
             "WARNING: the farm has {} % of the members that gossip supports\n",
@@ -77,6 +81,15 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         text += &format!("- {user} (reserved)\n");
     }
     Ok(text)
+}
+
+/// Returns the lines about its limits and groups.
+pub(crate) fn rules(status: &StatusResponse) -> String {
+    status
+        .rules
+        .iter()
+        .map(|line| runtime::printable(line) + "\n")
+        .collect()
 }
 
 /// Agents log a warning from this size, too.

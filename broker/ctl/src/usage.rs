@@ -1,22 +1,21 @@
 //! `x2gobrokerctl usage`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use broker::access::groups::GroupsHandle;
 use broker::cli::terminal::{note, print};
 use broker::operator_service::text::OLD_AGENT;
-use broker::operator_service::usage::{Archive, Ask, Call, Collector};
+use broker::operator_service::usage::{Archive, Ask, Call, Collector, Query};
 use clap::Args;
 use pki::IdentityWatch;
 use proto::operator::Server;
-use proto::usage::{KEPT_DAYS, Key, MAX_ANSWER_BYTES, Report, Row};
+use proto::usage::{Key, MAX_ANSWER_BYTES, Report, Row};
 use proto::v1::UsageRequest;
 use proto::{LabelCondition, Labels};
 use runtime::Clock;
 use serde_json::json;
-use time::Date;
 use tonic::Code;
 
 use crate::agent::{Agent, explain};
@@ -25,9 +24,23 @@ use crate::output::{PROGRAM, columns};
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// Comma-separated list of what a row is for: user, profile, server or day.
-    #[arg(long, value_name = "KEYS", value_delimiter = ',', default_value = "user", value_parser = key)]
+    /// Comma-separated list of what a row is for: user, group, profile, server, day or month.
+    #[arg(
+        long,
+        value_name = "KEYS",
+        value_delimiter = ',',
+        default_value = "user"
+    )]
     by: Vec<Key>,
+    /// Comma-separated list of the groups for --by group. A user counts in the first one that has them today, on this host,
+    /// and otherwise in a row without a name.
+    #[arg(
+        long,
+        value_name = "GROUPS",
+        default_value = "",
+        hide_default_value = true
+    )]
+    groups: String,
     /// First day: a date such as 2026-12-01, or a number of days before today, such as 7 or 7d.
     #[arg(long, value_name = "DAY", default_value = "29")]
     since: String,
@@ -37,8 +50,11 @@ pub(crate) struct Options {
     /// Print CSV. A name that a spreadsheet would not keep as text begins with an apostrophe.
     #[arg(long)]
     csv: bool,
+    /// End the CSV with the total, as the table does.
+    #[arg(long, requires = "csv")]
+    total: bool,
     /// Print no report, and only save the new usage on this host. x2gobroker-usage.timer runs this.
-    #[arg(long, conflicts_with_all = ["by", "since", "until", "csv", "servers", "labels"])]
+    #[arg(long, conflicts_with_all = ["by", "groups", "since", "until", "csv", "servers", "labels"])]
     save: bool,
     #[command(flatten)]
     servers: Selection,
@@ -60,7 +76,14 @@ pub(crate) async fn run(
         let dir = dir.context("only the certificate in /etc/x2go/pki/operator saves the usage")?;
         return save(replicas, Collector::saving(&dir, removed, now)?, &ask).await;
     }
-    let mut report = Report::new(&options.by, options.days()?);
+    let query = Query::new(
+        &options.by,
+        &options.groups,
+        [&options.since, &options.until],
+        now,
+    )?;
+    let groups = GroupsHandle::from_system();
+    let mut report = query.report(&groups).await?;
     let time = report.time();
     let collector = match dir {
         Some(dir) => Collector::saving(&dir, removed, now)?,
@@ -75,8 +98,11 @@ pub(crate) async fn run(
     let omissions = collector
         .report(&listed, is_selected, time.clone(), &ask, add)
         .await;
-    print(&if options.csv {
-        report.to_csv()
+    query.assign_groups(&mut report, &groups).await?;
+    print(&if options.csv && options.total {
+        report.to_csv(&report.rows_and_total())
+    } else if options.csv {
+        report.to_csv(&report.rows())
     } else if json {
         let rows = Vec::from_iter(report.rows().iter().map(|row| to_json(&options.by, row)));
         let gaps = omissions.gaps.iter().map(|(server, gaps)| {
@@ -88,14 +114,19 @@ pub(crate) async fn run(
         format!(
             "{:#}\n",
             json!({
-                "from": time.start, "until": time.end, "rows": rows,
+                "from": time.start, "until": time.end, "rows": rows, "total": to_json(&[], &report.total()),
                 "missing": omissions.missing, "gaps": BTreeMap::from_iter(gaps), "begins": omissions.begins,
             })
         )
     } else {
-        to_table(&options.by, &report.rows())
+        to_table(&report)
     })?;
-    for text in omissions.note().into_iter().chain(omissions.details()) {
+    for text in query
+        .note
+        .into_iter()
+        .chain(omissions.note())
+        .chain(omissions.details())
+    {
         note(PROGRAM, &text);
     }
     match omissions.problem() {
@@ -180,55 +211,6 @@ fn ask(identity: &IdentityWatch, server: &Server, request: UsageRequest) -> Call
     Box::pin(async move { answer.await.map_err(|error| format!("{error:#}")) })
 }
 
-impl Options {
-    fn days(&self) -> Result<Vec<(String, Range<u64>)>> {
-        let mut days = times::local_days(KEPT_DAYS, Clock::system().now().as_secs());
-        let today = days
-            .last()
-            .and_then(|(date, _)| parse_date(date))
-            .context("today's date is unknown")?;
-        let wanted = parse_day(&self.since, today)?..=parse_day(&self.until, today)?;
-        ensure!(!wanted.is_empty(), "--since is later than --until");
-        days.retain(|(date, _)| parse_date(date).is_some_and(|date| wanted.contains(&date)));
-        let (first, _) = days
-            .first()
-            .with_context(|| format!("the history has only the last {KEPT_DAYS} days"))?;
-        if parse_date(first).as_ref() != Some(wanted.start()) {
-            note(
-                PROGRAM,
-                &format!(
-                    "the history has only the last {KEPT_DAYS} days, so this report begins on {first}"
-                ),
-            );
-        }
-        Ok(days)
-    }
-}
-
-/// Parses a date, or a time before today in whole days.
-fn parse_day(text: &str, today: Date) -> Result<Date> {
-    let span = times::parse_duration(text).or_else(|| times::parse_duration(&format!("{text}d")));
-    let whole_days = span.filter(|span| span.as_secs() % runtime::DAY.as_secs() == 0);
-    parse_date(text)
-        .or_else(|| today.checked_sub(whole_days?.try_into().ok()?))
-        .with_context(|| {
-            format!("{text:?} is not a day; write a date such as 2026-12-01, or 7d for a week ago")
-        })
-}
-
-fn parse_date(text: &str) -> Option<Date> {
-    let [year, month, day] = Vec::from_iter(text.trim().split('-'))[..] else {
-        return None;
-    };
-    let year = year.parse().ok().filter(|year| *year >= 1970)?;
-    Date::from_calendar_date(
-        year,
-        month.parse::<u8>().ok()?.try_into().ok()?,
-        day.parse().ok()?,
-    )
-    .ok()
-}
-
 fn to_json(keys: &[Key], row: &Row) -> BTreeMap<&'static str, serde_json::Value> {
     let names = keys
         .iter()
@@ -239,53 +221,14 @@ fn to_json(keys: &[Key], row: &Row) -> BTreeMap<&'static str, serde_json::Value>
             ("hours", json!(row.hours())),
             ("seconds", json!(row.seconds)),
             ("peak", json!(row.peak)),
+            ("users", json!(row.users)),
         ])
         .collect()
 }
 
-fn to_table(keys: &[Key], rows: &[Row]) -> String {
-    let heading = keys
-        .iter()
-        .map(|key| key.name())
-        .chain(["hours", "peak"])
-        .map(str::to_uppercase);
+fn to_table(report: &Report) -> String {
+    let heading = report.heading().into_iter().map(str::to_uppercase);
     let mut lines = vec![Vec::from_iter(heading)];
-    lines.extend(rows.iter().map(|row| {
-        let names = row
-            .names
-            .iter()
-            .map(|name| if name.is_empty() { "-" } else { name }.to_owned());
-        names
-            .chain([format!("{:.2}", row.hours()), row.peak.to_string()])
-            .collect()
-    }));
+    lines.extend(report.rows_and_total().iter().map(Row::cells));
     columns(&lines)
-}
-
-fn key(text: &str) -> Result<Key, &'static str> {
-    Key::ALL
-        .into_iter()
-        .find(|key| key.name() == text)
-        .ok_or("expected user, profile, server or day")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{parse_date, parse_day};
-
-    #[test]
-    fn days_are_read_as_people_write_them() {
-        let today = parse_date("2026-12-08").unwrap();
-        for text in ["7", "7d", "1w", "7 days", "2026-12-01", "2026-12-1"] {
-            assert_eq!(
-                parse_day(text, today).unwrap().to_string(),
-                "2026-12-01",
-                "{text}"
-            );
-        }
-        assert_eq!(parse_day("0", today).unwrap(), today);
-        for text in ["", "5h", "-1", "1-12-26", "2026-02-30", "99999999999"] {
-            parse_day(text, today).unwrap_err();
-        }
-    }
 }

@@ -11,10 +11,11 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     parse_duration(text).ok_or("expected a duration such as 90s, 30m, 2h or 1d")
 }
 
-/// Parses a duration from now, or a time. Returns the Unix time in seconds, rounded up.
-pub(crate) fn deadline(text: &str, now: Duration) -> Option<u64> {
+/// Parses a duration from now, or a time. One without a date is the first after `earliest`, or after now. Returns the Unix time
+/// in seconds, rounded up.
+pub(crate) fn moment(text: &str, now: Duration, earliest: Option<u64>) -> Option<u64> {
     let Some(after) = parse_duration(text) else {
-        return times::parse_time(text, now.as_secs());
+        return times::parse_time(text, earliest.unwrap_or(now.as_secs()));
     };
     let at = now.saturating_add(after);
     let rest = u64::from(at.subsec_nanos() > 0);
@@ -38,7 +39,7 @@ pub(crate) fn end(text: &str) -> Result<u64, &'static str> {
 mod tests {
     use std::time::Duration;
 
-    use super::{deadline, end};
+    use super::{end, moment};
 
     #[test]
     fn durations_and_times_are_parsed() {
@@ -63,9 +64,9 @@ mod tests {
             ("2026-13-22T07:30:00Z", None),
             ("1969-12-31T23:59:59Z", None),
         ] {
-            assert_eq!(deadline(text, now), expected, "{text}");
+            assert_eq!(moment(text, now, None), expected, "{text}");
         }
-        assert_eq!(deadline("90s", Duration::from_secs(1000)), Some(1090));
+        assert_eq!(moment("90s", Duration::from_secs(1000), None), Some(1090));
     }
 
     #[test]

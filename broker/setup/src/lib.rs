@@ -22,6 +22,7 @@ mod mode;
 mod options;
 mod output;
 mod permissions;
+mod policy;
 mod push;
 mod push_key;
 mod retire;
@@ -99,6 +100,7 @@ async fn run(options: &Setup) -> Result<()> {
             executor.finish(plan_account(host, to).await?).await
         }
         Action::SaveSshdRules => sshd_rules::save(host).await,
+        Action::SignPolicy => policy::sign(host),
         Action::PublishRevisions => {
             history::publish(run).await;
             Ok(())

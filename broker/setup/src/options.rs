@@ -144,6 +144,11 @@ pub(crate) struct Setup {
     #[arg(long, group = "alone")]
     share_account: bool,
 
+    /// Sign the limits of the session profiles and the groups of the operator page for the servers, or say why that fails.
+    /// x2gobroker-policy.timer runs this.
+    #[arg(long, group = "alone")]
+    sign_policy: bool,
+
     /// Only withdraw access to a private key in the certificate file, for the package scripts.
     #[arg(long, group = "alone", hide = true)]
     withdraw_exposed_key: bool,
@@ -202,6 +207,7 @@ pub(crate) enum Action<'a> {
     SwitchAccount(AgentAccount),
     WithdrawExposedKey,
     SaveSshdRules,
+    SignPolicy,
     PublishRevisions,
     PrintPlan(BrokerPart),
 }
@@ -232,6 +238,7 @@ impl Setup {
             _ if self.share_account => Action::SwitchAccount(AgentAccount::Shared),
             _ if self.withdraw_exposed_key => Action::WithdrawExposedKey,
             _ if self.save_sshd_rules => Action::SaveSshdRules,
+            _ if self.sign_policy => Action::SignPolicy,
             _ if self.publish_revisions => Action::PublishRevisions,
             _ => Action::SetUp,
         }

@@ -46,6 +46,10 @@ impl GroupsHandle {
         self.by_user.get(user.clone()).await
     }
 
+    pub async fn exists(&self, group: &GroupName) -> Result<bool, LookupError> {
+        Ok(self.by_name.get(group.clone()).await?.is_some())
+    }
+
     /// Whether a user is a member of the group, which can be the user's primary one.
     pub async fn is_member(
         &self,

@@ -42,6 +42,7 @@ use crate::operator_service::Overview;
 use crate::operator_service::events::ReplicaClients;
 use crate::operator_service::health::OwnHealth;
 use crate::placement::PlacementKey;
+use crate::policy::Courier;
 use crate::process::Phase;
 use crate::requests::{FarmServices, Searches};
 use crate::telemetry::audit::Audit;
@@ -266,6 +267,7 @@ impl Builder<'_> {
     }
 
     /// Adds the task that runs the checks of the brokers, and also checks the other replicas and the clocks of servers.
+    /// Adds the delivery of the policy, whose results are checked, too.
     pub(super) fn add_checks(
         &mut self,
         brokers: &mut BrokerSet,
@@ -282,6 +284,22 @@ impl Builder<'_> {
         );
         checks.add("needs of profiles", Schedule::URGENT, move || {
             programs.run()
+        });
+        let courier = Courier::new(
+            farm.feed.clone(),
+            brokers.settings.clone(),
+            self.clock.clone(),
+        );
+        let (delivering, stop) = (Arc::clone(&courier).run(), self.parts.stop_token());
+        self.parts.add("policy", async move {
+            stop.run_until_cancelled(delivering).await;
+        });
+        let same = Arc::clone(&courier);
+        checks.add("signed policy", Schedule::CHEAP, move || {
+            Vec::from_iter(same.unsigned())
+        });
+        checks.add("policy at servers", Schedule::INSTANT, move || {
+            courier.refusals()
         });
         let replicas = Arc::new(Replicas {
             farm: Arc::clone(farm),

@@ -7,10 +7,10 @@ use runtime::nearest;
 
 use crate::farm::view::FarmView;
 use crate::live_config::Settings;
-use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
+use crate::profiles::{AgentQueryMode, ProfileHost, Selector, SessionProfile};
 
 /// Returns a warning for each host that has never been a member of the farm or was revoked, and for each profile whose
-/// labels select no server. `file` is the name of the profiles file.
+/// labels select or exclude no server. `file` is the name of the profiles file.
 pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<Problem> {
     let Some(backend) = settings.backend("inifile") else {
         return Vec::new();
@@ -28,7 +28,28 @@ pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<P
             problem
         });
     }
+    let mut seen = HashSet::new();
     for profile in backend.profiles.iter() {
+        let excluded = Some(&profile.excluded).filter(|it| seen.insert(it.as_ptr()));
+        for (entry, selector) in excluded.into_iter().flat_map(|it| it.iter()) {
+            let is_used = match selector {
+                Selector::Host(host) => {
+                    !view.never_had_agent(host) || profile.host_labels.is_empty()
+                }
+                Selector::Label(label) => {
+                    view.nodes().any(|it| it.member.advert.labels.fulfil(label))
+                }
+            };
+            if !is_used {
+                let problem = host_problem(
+                    Code::LabelUnused,
+                    file,
+                    profile,
+                    format!("{entry} leaves no server out"),
+                );
+                problems.push(problem.with_remedy("correct or remove this entry"));
+            }
+        }
         if profile.lacks_labelled() {
             let text = "no server has these labels, so nobody can use this profile";
             let remedy = match view.nodes().next() {

@@ -162,8 +162,13 @@ impl NodeView {
     /// has passed, so the user needs another one.
     #[must_use]
     pub fn can_resume(&self, session: &Session, since_epoch: Duration) -> bool {
-        let is_closed = matches!(&self.state.readiness, Readiness::Draining(drain) if drain.is_closed(since_epoch));
-        session.is_resumable() && !(is_closed && session.state == SessionState::Suspended)
+        session.is_resumable()
+            && !(self.is_closed(since_epoch) && session.state == SessionState::Suspended)
+    }
+
+    /// Returns whether the deadline of a drain has passed, so that no session is resumed.
+    pub(crate) fn is_closed(&self, since_epoch: Duration) -> bool {
+        matches!(&self.state.readiness, Readiness::Draining(drain) if drain.is_closed(since_epoch))
     }
 
     /// Returns why a server that would take new sessions gets them only if no other one is left.
@@ -509,10 +514,14 @@ impl<'a> ProfileServers<'a> {
         self.found.positions.get(&self.nodes.place(node)?).copied()
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &'a NodeView> {
+        (0..self.count()).filter_map(|position| Some(self.at(position)?.1))
+    }
+
     /// Returns those that take new sessions.
     pub(crate) fn ready(&self) -> impl Iterator<Item = &'a NodeView> {
-        let all = (0..self.count()).filter_map(|position| Some(self.at(position)?.1));
-        all.filter(|server| server.reachability.is_live() && server.state.readiness.is_ready())
+        self.iter()
+            .filter(|server| server.reachability.is_live() && server.state.readiness.is_ready())
     }
 
     /// Returns each entry of `broker-prefer`, with the positions of its servers.

@@ -74,6 +74,8 @@ pub(super) fn state(load: Option<Load>, n_sessions: u32, in_flight: u32) -> Node
         readiness: Readiness::Ready,
         shutdown_at: None,
         drained_at: None,
+        planned: None,
+        closes_soon: false,
     }
 }
 

@@ -4,9 +4,11 @@ use std::net::SocketAddr;
 
 use gossip::{Member, Members};
 use pki::{Identity, NodeName, Role};
-use proto::operator::{Replica, Server, Session, SessionsRequest, StatusRequest};
+use proto::operator::{PlannedDrain, Replica, Server, Session, SessionsRequest, StatusRequest};
 use proto::v1::ClientKind;
-use proto::{LabelCondition, LabelError, Load, NodeId, Readiness, SessionState, is_same_user};
+use proto::{
+    LabelCondition, LabelError, Load, NodeId, NodeState, Readiness, SessionState, is_same_user,
+};
 use tokio::time::Instant;
 
 use super::server_state::ServerState;
@@ -160,12 +162,27 @@ pub fn live_state(readiness: &Readiness) -> Server {
     Server {
         state: state.name().to_owned(),
         reason: reason.to_owned(),
+        until: drain.until.unwrap_or(0),
         drained_by: drain.by,
         message: drain.message,
         deadline: deadline.map_or(0, |deadline| deadline.at),
         at_deadline: deadline.map_or_else(String::new, |deadline| deadline.action.to_string()),
         ..Server::default()
     }
+}
+
+pub fn planned_drain(state: &NodeState) -> Option<PlannedDrain> {
+    let plan = state.planned.as_ref()?;
+    let fields = live_state(&Readiness::Draining(plan.drain.clone()));
+    Some(PlannedDrain {
+        from: plan.from,
+        until: fields.until,
+        deadline: fields.deadline,
+        at_deadline: fields.at_deadline,
+        reason: fields.reason,
+        message: fields.message,
+        by: fields.drained_by,
+    })
 }
 
 fn server(node: &NodeView, now: Moment) -> Server {
@@ -212,6 +229,7 @@ fn server(node: &NodeView, now: Moment) -> Server {
             .shutdown_at
             .filter(|_| node.reachability.is_live())
             .unwrap_or_default(),
+        planned: planned_drain(state),
         ..with_state
     }
 }
@@ -272,6 +290,8 @@ fn session(node: &NodeView, session: &proto::Session) -> Session {
             .unwrap_or_default(),
         started: session.started().unwrap_or_default(),
         hangs: false,
+        idle_limit: session.limits.idle_seconds,
+        suspended_limit: session.limits.suspended_seconds,
     }
 }
 

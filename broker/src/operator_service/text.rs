@@ -3,29 +3,70 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pki::CaOutage;
-use proto::operator::{ProfileCapacity, Replica, Server, Session};
+use proto::operator::{PlannedDrain, ProfileCapacity, Replica, Server, Session};
+use proto::policy::Limits;
 use proto::{Code, Problem, Subject};
+use times::local_time;
 
 use crate::farm::names::first_names;
 
 /// Returns why a server is in its state, and what happens at the deadline of a drain or at a shutdown: the text after the
 /// state, such as ` "new disks", suspends in 2 hours (2026-12-28 18:00 UTC)`.
 pub fn details(server: &Server, now: u64) -> String {
-    let reason = match server.reason.as_str() {
-        "" => String::new(),
-        reason => format!(" \"{reason}\""),
+    // A time that is not set is 0.
+    let times = [
+        (action(&server.at_deadline), server.deadline),
+        ("ends", server.until),
+        ("shuts down", server.shutdown),
+    ];
+    let times = times.map(|(what, at)| {
+        let left = span(at.checked_sub(now)?);
+        Some(format!(", {what} in {left} ({})", local_time(at)))
+    });
+    let ahead = server.planned.as_ref().filter(|plan| plan.from > now);
+    let plan = ahead.map(|it| format!(", drain planned {}", plan(it)));
+    quoted(&server.reason) + &String::from_iter(times.into_iter().chain([plan]).flatten())
+}
+
+/// Returns a text such as `from 2027-01-19 08:00 UTC until 2027-01-19 12:00 UTC "new disks"`.
+pub fn plan(plan: &PlannedDrain) -> String {
+    let mut text = format!("from {}", local_time(plan.from));
+    if plan.until > 0 {
+        text += &format!(" until {}", local_time(plan.until));
+    }
+    text += &quoted(&plan.reason);
+    if plan.deadline > 0 {
+        text += &format!(
+            ", {} at {}",
+            action(&plan.at_deadline),
+            local_time(plan.deadline)
+        );
+    }
+    text
+}
+
+/// Returns the limits that apply to a session, if it has any.
+pub fn limits(session: &Session) -> Option<String> {
+    let limits = Limits {
+        idle_seconds: session.idle_limit,
+        suspended_seconds: session.suspended_limit,
     };
-    let action = match server.at_deadline.as_str() {
+    (!limits.is_empty()).then(|| limits.to_string())
+}
+
+fn action(at_deadline: &str) -> &'static str {
+    match at_deadline {
         "suspend" => "suspends",
         "terminate" => "terminates",
         _ => "ends",
-    };
-    // A time that is not set is 0.
-    let times = [(action, server.deadline), ("shuts down", server.shutdown)].map(|(what, at)| {
-        let left = span(at.checked_sub(now)?);
-        Some(format!(", {what} in {left} ({})", times::local_time(at)))
-    });
-    reason + &String::from_iter(times.into_iter().flatten())
+    }
+}
+
+fn quoted(reason: &str) -> String {
+    match reason {
+        "" => String::new(),
+        reason => format!(" \"{reason}\""),
+    }
 }
 
 /// Returns what a session of a profile needs, such as `1.5 GB, 0.20 cores`.

@@ -6,6 +6,7 @@ mod archive;
 mod calls;
 mod collector;
 mod omissions;
+mod query;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -16,3 +17,4 @@ pub(crate) use calls::TIMEOUT;
 pub use calls::{Ask, Call};
 pub use collector::Collector;
 pub use omissions::Omissions;
+pub use query::Query;

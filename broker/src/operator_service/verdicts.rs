@@ -1,5 +1,7 @@
 //! The result of a login check as operators read it: a headline, a verdict for each profile, and the steps behind them.
 
+use std::collections::BTreeMap;
+
 use proto::operator::{BrokerCheck, CheckLoginResponse, ProfileCheck, ServerCheck, Session};
 use proto::{Code, LoginClient, Outcome, Step, StepResult, v1};
 use runtime::printable;
@@ -228,7 +230,24 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
             let names = working.iter().map(|server| server.server.as_str());
             format!("on {}", first_names(names))
         });
-    with(Verdict::Works, &reason)
+    with(Verdict::Works, &(reason + &limits_on(&working)))
+}
+
+/// Returns what to add to a verdict about the limits on these servers. That of the user's session decides.
+fn limits_on(servers: &[&ServerCheck]) -> String {
+    let has_session = servers.iter().any(|server| server.has_session);
+    let mut by_limits = BTreeMap::<Option<String>, Vec<&str>>::new();
+    for server in servers.iter().filter(|it| it.has_session == has_session) {
+        let step = results(server).find(|step| step.is_of(Step::Limits));
+        let names = by_limits.entry(step.map(|step| step.text)).or_default();
+        names.push(&server.server);
+    }
+    let is_uniform = by_limits.len() == 1;
+    let texts = by_limits.into_iter().filter_map(|(limits, names)| {
+        let place = (!is_uniform).then(|| format!(" on {}", first_names(names.into_iter())));
+        Some(format!("; {}{}", limits?, place.unwrap_or_default()))
+    });
+    texts.collect()
 }
 
 /// What the steps on one server show.

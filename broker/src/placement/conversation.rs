@@ -70,6 +70,13 @@ pub struct Ask {
     pub forced: bool,
 }
 
+/// Why a server gets a session only if the others have no room.
+#[derive(Clone, Copy, Debug)]
+enum Avoided {
+    Closing,
+    Reserved,
+}
+
 /// Servers that are equally preferred.
 #[derive(Clone, Debug)]
 struct Pool<'s> {
@@ -83,7 +90,7 @@ struct Pool<'s> {
 #[derive(Clone, Debug)]
 struct Candidate<'s> {
     near: Near<'s>,
-    /// An index in [`Placement::pools`], or one beyond them if its pool has failed or it will shut down.
+    /// An index in [`Placement::pools`], or beyond them if its pool has failed or it is [`Avoided`].
     pool: usize,
     /// After a refusal, computed from the state in the answer.
     score: Score,
@@ -146,43 +153,58 @@ impl<'s> Placement<'s> {
         }
         placement.add_pool(None, sample.others);
         placement.assume_usual_growth();
-        placement.postpone_shutdowns();
+        placement.postpone(Avoided::Closing, |server| server.closing().is_some());
         placement
     }
 
-    /// Moves servers with a scheduled shutdown behind all others, if one of those has room. A whole farm may have the same
-    /// hour, and then nothing changes.
-    fn postpone_shutdowns(&mut self) {
-        let states = self.candidates.iter().map(|it| it.near.server.state);
-        let mut states = states.chain(self.reserve.iter().map(|(near, _)| near.server.state));
-        let is_better = |state: &NodeState| {
-            let score = self.score(state);
-            state.shutdown_at.is_none() && score.shortage == Shortage::None && !score.starts_fail
+    /// Lets the servers of a class come last. Call it before the first step.
+    pub fn avoid_reserved(&mut self, is_reserved: impl Fn(&NodeId) -> bool) {
+        self.postpone(Avoided::Reserved, |server| is_reserved(server.node));
+    }
+
+    /// Moves some servers behind all others, if one of those has room. A whole farm may close at the same hour, and then
+    /// nothing changes.
+    fn postpone(&mut self, why: Avoided, is_avoided: impl Fn(&Server<'_>) -> bool) {
+        let servers = self.candidates.iter().map(|it| &it.near.server);
+        let mut servers = servers.chain(self.reserve.iter().map(|(near, _)| &near.server));
+        let is_better = |server: &Server<'_>| {
+            let score = self.score(server.state);
+            !is_avoided(server) && score.shortage == Shortage::None && !score.starts_fail
         };
-        if states.clone().all(|state| state.shutdown_at.is_none()) || !states.any(is_better) {
+        if !servers.clone().any(&is_avoided) || !servers.any(is_better) {
             return;
         }
-        let beyond = self.last_pool() + 1;
+        let beyond = self.pool_for(why);
         let of_reserve = self.reserve.iter_mut().map(|(near, pool)| (&*near, pool));
         let of_candidates = self
             .candidates
             .iter_mut()
             .map(|it| (&it.near, &mut it.pool));
         for (near, pool) in of_reserve.chain(of_candidates) {
-            if near.server.state.shutdown_at.is_some() {
+            if is_avoided(&near.server) {
                 *pool = beyond;
             }
         }
     }
 
+    fn pool_for(&self, why: Avoided) -> usize {
+        self.last_pool()
+            + match why {
+                Avoided::Closing => 1,
+                Avoided::Reserved => 2,
+            }
+    }
+
     /// Returns why a candidate comes after others with a higher load.
     fn drawback(&self, candidate: &Candidate<'_>) -> Option<&'static str> {
-        let is_postponed =
-            candidate.pool > self.last_pool() && candidate.near.server.state.shutdown_at.is_some();
-        candidate
-            .score
-            .drawback()
-            .or(is_postponed.then_some("shutdown scheduled"))
+        let is_in = |why| candidate.pool == self.pool_for(why);
+        let closing = candidate
+            .near
+            .server
+            .closing()
+            .filter(|_| is_in(Avoided::Closing));
+        let reserved = is_in(Avoided::Reserved).then_some("reserved for another profile");
+        candidate.score.drawback().or(closing).or(reserved)
     }
 
     fn add_pool(&mut self, name: Option<&'s str>, mut servers: Vec<Near<'s>>) {

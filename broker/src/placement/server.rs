@@ -27,6 +27,12 @@ impl Server<'_> {
         }
     }
 
+    /// Returns why a new session would not last long here.
+    pub(super) fn closing(&self) -> Option<&'static str> {
+        let shutdown = self.state.shutdown_at.map(|_| "shutdown scheduled");
+        shutdown.or(self.state.closes_soon.then_some("drain planned"))
+    }
+
     /// Like [`Self::exclusion`], and also excludes a server whose load is unknown.
     pub(super) fn exclusion_with_load(&self) -> Option<&'static str> {
         match self.exclusion() {

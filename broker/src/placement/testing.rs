@@ -20,6 +20,8 @@ pub(super) fn ready(counts: Counts, load: Load) -> NodeState {
         readiness: Readiness::Ready,
         shutdown_at: None,
         drained_at: None,
+        planned: None,
+        closes_soon: false,
     }
 }
 

@@ -10,6 +10,7 @@ use super::open_access::close_if_emptied;
 use super::query_mode::{AgentQueryMode, HostKeyPolicy};
 use super::reference::BROKER_KEYS;
 use super::section_reader::SectionReader;
+use super::timing::meant_limit;
 use crate::access::acl::{Acl, ClientPattern, NameList, NamePattern, Order, Rules};
 use crate::access::system::Kind;
 use crate::config_keys::place_of;
@@ -75,8 +76,9 @@ pub(super) fn looks_like_rule(key: &str) -> bool {
 /// Warns about unknown and ignored `broker-*` keys.
 pub(super) fn warn_about_keys_without_effect(reader: &mut SectionReader<'_>) {
     for entry in reader.entries() {
-        if !entry.key.starts_with("broker-") || is_known(&entry.key) || looks_like_rule(&entry.key)
-        {
+        let limit = meant_limit(&entry.key);
+        let is_for_broker = entry.key.starts_with("broker-") || limit.is_some();
+        if !is_for_broker || is_known(&entry.key) || looks_like_rule(&entry.key) {
             continue;
         }
         reader.parse_once(entry, "no effect", |reader| match entry.key.as_str() {
@@ -85,6 +87,7 @@ pub(super) fn warn_about_keys_without_effect(reader: &mut SectionReader<'_>) {
             }
             key => {
                 let meant = match key.strip_prefix("broker-").and_then(place_of) {
+                    None if let Some(limit) = limit => format!("; did you mean {limit}?"),
                     Some(place) => format!("; without broker-, it belongs into {place}"),
                     None => did_you_mean(key, "broker-"),
                 };

@@ -164,7 +164,7 @@ impl SessionProfiles {
     }
 
     /// Whether this file has a profile that can't be used as it is written.
-    pub(crate) fn has_invalid(&self) -> bool {
+    pub fn has_invalid(&self) -> bool {
         !self.invalid.is_empty()
     }
 

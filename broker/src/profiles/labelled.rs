@@ -7,11 +7,13 @@ use proto::{HostNames, Labels, NodeId};
 use super::file::SessionProfiles;
 use super::host::{HostKey, ProfileHost};
 use super::profile::{Hosts, SessionProfile};
+use super::selector::Selector;
 
 /// A server with labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LabelledServer {
     host: ProfileHost,
+    names: HostNames,
     labels: Labels,
 }
 
@@ -28,7 +30,28 @@ impl LabelledServer {
         };
         Some(Self {
             host: host.ok()?,
+            names: names.clone(),
             labels: labels.clone(),
+        })
+    }
+
+    fn is_selected_by(&self, selector: &Selector) -> bool {
+        match selector {
+            Selector::Host(host) => self.is_called(host),
+            Selector::Label(condition) => self.labels.fulfil(condition),
+        }
+    }
+
+    fn is_called(&self, host: &ProfileHost) -> bool {
+        let (name, address) = host.keys();
+        let is_short = |name: &NodeId| name.short() == name.as_str();
+        [name].into_iter().chain(address).any(|key| match key {
+            HostKey::Address(address) => self.names.addresses.contains(address),
+            HostKey::Name(name) => self.names.names.iter().any(|own| {
+                own == name
+                    || (own.short() == name.short()
+                        && (is_short(name) || self.names.names.iter().all(is_short)))
+            }),
         })
     }
 }
@@ -36,14 +59,19 @@ impl LabelledServer {
 impl SessionProfile {
     /// Whether it has no server, because it selects them by label and none has such a label.
     pub(crate) fn lacks_labelled(&self) -> bool {
-        !self.host_labels.is_empty() && self.hosts.is_empty()
+        self.uses_labels() && self.hosts.is_empty()
+    }
+
+    /// Whether its servers depend on what these say about themselves.
+    fn uses_labels(&self) -> bool {
+        !self.host_labels.is_empty() || !self.excluded.is_empty()
     }
 }
 
 impl SessionProfiles {
     /// Whether a profile selects servers by label.
     pub(crate) fn use_labels(&self) -> bool {
-        self.iter().any(|profile| !profile.host_labels.is_empty())
+        self.iter().any(SessionProfile::uses_labels)
     }
 
     /// Returns the profiles with the servers that their labels select.
@@ -53,7 +81,7 @@ impl SessionProfiles {
         // Profiles that inherit their hosts go on sharing them.
         let mut known = HashMap::new();
         for (profile, written) in all.profiles.iter_mut().zip(&self.profiles) {
-            if written.host_labels.is_empty() {
+            if !written.uses_labels() {
                 continue;
             }
             let hosts = known
@@ -66,11 +94,16 @@ impl SessionProfiles {
                             .iter()
                             .any(|it| server.labels.fulfil(it) && !(it.is_all() && is_jump_host))
                     };
-                    let selected = servers.iter().filter(is_selected).map(|it| &it.host);
-                    Hosts::new(
-                        written.hosts.iter().chain(selected).cloned().collect(),
-                        Vec::new(),
-                    )
+                    let (excluded, others): (Vec<_>, Vec<_>) = servers.iter().partition(|server| {
+                        written
+                            .excluded
+                            .iter()
+                            .any(|(_, it)| server.is_selected_by(it))
+                    });
+                    let named = written.hosts.iter();
+                    let named = named.filter(|host| !excluded.iter().any(|it| it.is_called(host)));
+                    let selected = others.into_iter().filter(is_selected).map(|it| &it.host);
+                    Hosts::new(named.chain(selected).cloned().collect(), Vec::new())
                 });
             Hosts {
                 list: profile.hosts,
@@ -152,5 +185,40 @@ mod tests {
             ["s9,s1,s2", "", "s1"]
         );
         assert_eq!(profiles.get("gpu").unwrap().hosts[1].target(), "s1.lan");
+    }
+
+    #[test]
+    fn excluded_servers_are_left_out_however_they_are_written() {
+        let servers = [("s1", "class=yes"), ("s2", "gpu=yes"), ("s3", "")];
+        let servers = Vec::from_iter(servers.into_iter().zip(1..).map(|((name, labels), n)| {
+            let names = [name, &format!("{name}.example.org")].map(|it| NodeId::parse(it).unwrap());
+            let names = HostNames {
+                names: names.into(),
+                addresses: vec![[192, 0, 2, n].into()],
+            };
+            let labels = Labels::parse(labels).unwrap();
+            LabelledServer::new(&names.names[0], &names, &labels).unwrap()
+        }));
+        for (host, expected) in [
+            ("@all, !@class", Some("s2,s3")),
+            ("!@class=yes, @all, ! S3", Some("s2")),
+            ("@all, !s2.example.org, !192.0.2.3", Some("s1")),
+            ("@all, !s2.example.com", Some("s1,s2,s3")),
+            (
+                "s1.example.org, old (192.0.2.1), s3, other, !@class",
+                Some("s3,other"),
+            ),
+            ("s3, other, !other", Some("s3")),
+            ("@all, !@cla ss", None),
+        ] {
+            let text = format!("[a]\nhost = {host}\n");
+            let (profiles, _) = SessionProfiles::parse("profiles", &text).unwrap();
+            let complete = profiles.with_labelled(&servers);
+            assert_eq!(
+                complete.get("a").map(|it| &*it.host_names),
+                expected,
+                "{host}"
+            );
+        }
     }
 }

@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use proto::{LabelCondition, Labels};
+use proto::Labels;
 
 use super::host::ProfileHost;
 use super::literal::list_items;
 use super::name_lists::shortened;
 use super::section_reader::SectionReader;
+use super::selector::Selector;
 use crate::access::acl::ClientPattern;
 
 /// One entry: `[NETWORK] SERVER` or `[NETWORK] @LABEL`.
@@ -18,13 +19,7 @@ pub(crate) struct Preference {
     pub(crate) text: String,
     /// The clients that it applies to; None for all.
     network: Option<ClientPattern>,
-    target: Target,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Target {
-    Host(ProfileHost),
-    Label(LabelCondition),
+    target: Selector,
 }
 
 impl Preference {
@@ -35,11 +30,10 @@ impl Preference {
             [network, target] => (Some(parse_network(network)?), target),
             _ => return Err(FORM.to_owned()),
         };
-        let target = match target.strip_prefix('@') {
-            Some(label) => Target::Label(LabelCondition::parse(label).map_err(|e| e.to_string())?),
-            None if target.contains(['/', '=']) => return Err(FORM.to_owned()),
-            None => Target::Host(ProfileHost::parse(target).map_err(|e| e.to_string())?),
-        };
+        if !target.starts_with('@') && target.contains(['/', '=']) {
+            return Err(FORM.to_owned());
+        }
+        let target = Selector::parse(target)?;
         Ok(Self {
             text: words.join(" "),
             network,
@@ -60,21 +54,19 @@ impl Preference {
     /// Returns its server, unless it has a label.
     pub(crate) fn host(&self) -> Option<&ProfileHost> {
         match &self.target {
-            Target::Host(host) => Some(host),
-            Target::Label(_) => None,
+            Selector::Host(host) => Some(host),
+            Selector::Label(_) => None,
         }
     }
 
     /// Returns whether it has the name or the address with which the profile lists a host.
     pub(crate) fn names(&self, listed: &ProfileHost) -> bool {
-        let (name, address) = listed.keys();
-        self.host()
-            .is_some_and(|host| [Some(name), address].contains(&Some(host.keys().0)))
+        self.target.names(listed)
     }
 
     /// Returns whether it selects a server by its labels.
     pub(crate) fn selects(&self, labels: &Labels) -> bool {
-        matches!(&self.target, Target::Label(condition) if labels.fulfil(condition))
+        matches!(&self.target, Selector::Label(condition) if labels.fulfil(condition))
     }
 
     /// Returns whether it has the same servers as a later entry, for all of that entry's clients.

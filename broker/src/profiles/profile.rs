@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use proto::policy::Limits;
 use proto::{Code, DesktopEnvironment, LabelCondition, SessionKind, SessionProfileId};
+use times::WeeklyPeriod;
 
 use super::acl_lines::AclLines;
 use super::browser::{BrowserExclusion, BrowserOptions, browser_options};
@@ -14,7 +16,8 @@ use super::preference::{Preference, read_preferences};
 use super::qt::PlainValues;
 use super::query_mode::{AgentQueryMode, HostKeyPolicy};
 use super::section_reader::SectionReader;
-use super::{broker_keys, literal};
+use super::selector::Selector;
+use super::{broker_keys, literal, timing};
 use crate::access::acl::Acl;
 use crate::ini::{Entry, flag};
 
@@ -29,6 +32,11 @@ pub struct SessionProfile {
     pub hosts: Arc<[ProfileHost]>,
     /// Labels that select more servers (`@gpu`).
     pub(crate) host_labels: Arc<[LabelCondition]>,
+    /// The entries with `!`, each with its text.
+    pub(crate) excluded: Arc<[(String, Selector)]>,
+    /// When other profiles avoid its servers (`broker-reserve`).
+    pub(crate) reserved: Arc<[WeeklyPeriod]>,
+    pub limits: Limits,
     /// The servers that get new sessions first (`broker-prefer`).
     pub(crate) preferences: Arc<[Preference]>,
     /// The SSH port of hosts for which the profile sets no port.
@@ -230,6 +238,9 @@ impl SessionProfile {
             host_names: hosts.names,
             hosts: hosts.list,
             host_labels: hosts.labels,
+            excluded: hosts.excluded,
+            reserved: timing::read_reserved(reader),
+            limits: timing::read_limits(reader),
             preferences: read_preferences(reader),
             sshport,
             command: text_of("command").unwrap_or_else(|| "TERMINAL".to_owned()),
@@ -356,6 +367,7 @@ pub(super) struct Hosts {
     /// As sent to clients.
     pub(super) names: Arc<str>,
     pub(super) labels: Arc<[LabelCondition]>,
+    pub(super) excluded: Arc<[(String, Selector)]>,
 }
 
 impl Hosts {
@@ -365,6 +377,7 @@ impl Hosts {
             names: names.join(",").into(),
             list: hosts.into(),
             labels: labels.into(),
+            excluded: Arc::default(),
         }
     }
 }
@@ -373,10 +386,19 @@ impl Hosts {
 fn read_hosts(reader: &mut SectionReader<'_>, entry: &Entry) -> Hosts {
     let mut hosts = Vec::new();
     let mut labels = Vec::new();
+    let mut excluded = Vec::new();
     if entry.value == NOT_SET {
         return Hosts::new(hosts, labels);
     }
     for item in literal::list_items(&entry.value) {
+        if let Some(rest) = item.strip_prefix('!') {
+            match Selector::parse(rest.trim()) {
+                Ok(selector) => excluded.push((item.clone(), selector)),
+                // Without the entry, users would get servers that are not meant for them.
+                Err(error) => reader.error(entry, format!("{error}; the profile is left out")),
+            }
+            continue;
+        }
         if let Some(label) = item.strip_prefix('@') {
             match LabelCondition::parse(label) {
                 Ok(label) => labels.push(label),
@@ -402,11 +424,32 @@ fn read_hosts(reader: &mut SectionReader<'_>, entry: &Entry) -> Hosts {
             reader.warning(entry, text);
         }
     }
-    if hosts.is_empty() && labels.is_empty() {
-        reader.warning(entry, "the profile has no host, so nobody can use it");
+    if excluded.len() > MAX_EXCLUDED {
+        reader.error(
+            entry,
+            format!("more than {MAX_EXCLUDED} entries begin with !; use a label"),
+        );
+        excluded.clear();
     }
-    Hosts::new(hosts, labels)
+    hosts.retain(|host| !excluded.iter().any(|(_, it)| it.names(host)));
+    if hosts.is_empty() && labels.is_empty() {
+        let hint = if excluded.is_empty() {
+            ""
+        } else {
+            "; name the others first, as in @all, !@class"
+        };
+        reader.warning(
+            entry,
+            format!("the profile has no host, so nobody can use it{hint}"),
+        );
+    }
+    Hosts {
+        excluded: excluded.into(),
+        ..Hosts::new(hosts, labels)
+    }
 }
 
+/// Each is compared with all servers.
+const MAX_EXCLUDED: usize = 256;
 /// The folders in which a command needs no path.
 const SEARCH_PATH: [&str; 3] = ["/usr/local/bin/", "/usr/bin/", "/bin/"];

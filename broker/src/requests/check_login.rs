@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::operator::{CheckLoginRequest, CheckLoginResponse, ProfileCheck, ServerCheck};
+use proto::policy::MAX_CHECKED_PROFILES;
 use proto::v1::{self, LoginProof, LoginTarget};
 use proto::{BrokerUser, Code, LoginClient, NodeId, Readiness, Step, StepResult, Username};
 use tokio::sync::Semaphore;
@@ -18,6 +19,7 @@ use super::Broker;
 use super::access::Access;
 use crate::access::GroupName;
 use crate::autologin::methods;
+use crate::farm::agents::CheckedLogin;
 use crate::farm::view::FarmView;
 use crate::live_config::Backend;
 use crate::operator_service::{
@@ -317,7 +319,14 @@ impl Broker {
             let server = view.node(node).filter(|_| !target.is_for_browser);
             server.is_some_and(|server| last_attempt.gave_no_session(&view, server, account))
         });
-        let mut answers = ask_agents(&view, questions, with_login, proof).await;
+        let usable = planned.iter().filter(|plan| !plan.servers.is_empty());
+        let ids = usable.map(|plan| plan.profile.id.to_string());
+        let common = v1::CheckLoginRequest {
+            proof: proof.cloned(),
+            profiles: ids.take(MAX_CHECKED_PROFILES).collect(),
+            ..v1::CheckLoginRequest::default()
+        };
+        let mut answers = ask_agents(&view, questions, with_login, &common).await;
         if let Some(asked) = with_login {
             share_login(asked, &mut answers);
         }
@@ -333,7 +342,7 @@ impl Plan<'_> {
     fn finish(
         self,
         view: &FarmView,
-        answers: &HashMap<Question, Vec<StepResult>>,
+        answers: &HashMap<Question, CheckedLogin>,
         last_attempt: &LastAttempt,
         now: Duration,
     ) -> ProfileCheck {
@@ -354,7 +363,9 @@ impl Plan<'_> {
             if self.login == ServerLogin::Browser {
                 steps.extend(of_browsers(view, self.profile, host));
             }
-            steps.extend(answer.into_iter().flatten().cloned());
+            steps.extend(answer.iter().flat_map(|answer| &answer.steps).cloned());
+            let limits = answer.and_then(|answer| answer.limits.get(self.profile.id.as_str()));
+            steps.extend(limits.map(|limits| Step::Limits.passed(limits.to_string())));
             let warning = self.profile.kdrive_warning();
             steps.extend(warning.map(|text| Step::Desktop.warning(Code::ProgramNeedsKDrive, text)));
             steps.extend(question.and_then(|(node, account, _)| {
@@ -380,13 +391,13 @@ impl Plan<'_> {
 }
 
 /// Copies the result of [`Step::Login`] to the other profiles with the same server and account.
-fn share_login(asked: &Question, answers: &mut HashMap<Question, Vec<StepResult>>) {
-    let mut own = answers.get(asked).into_iter().flatten();
+fn share_login(asked: &Question, answers: &mut HashMap<Question, CheckedLogin>) {
+    let mut own = answers.get(asked).into_iter().flat_map(|it| &it.steps);
     let login = own.find(|step| step.is_of(Step::Login)).cloned();
     let (node, account, target) = asked;
-    for ((other_node, other_account, other_target), steps) in answers {
+    for ((other_node, other_account, other_target), answer) in answers {
         if other_node == node && other_account == account && other_target != target {
-            steps.extend(login.clone());
+            answer.steps.extend(login.clone());
         }
     }
 }
@@ -396,15 +407,15 @@ async fn ask_agents<'a>(
     view: &FarmView,
     questions: impl Iterator<Item = &'a Question>,
     with_login: Option<&Question>,
-    proof: Option<&LoginProof>,
-) -> HashMap<Question, Vec<StepResult>> {
+    common: &v1::CheckLoginRequest,
+) -> HashMap<Question, CheckedLogin> {
     let limit = with_login.map_or(TIMEOUT, |_| TIMEOUT + LOGIN_TIMEOUT);
     let deadline = Instant::now() + limit;
     let permits = Arc::new(Semaphore::new(MAX_CALLS));
     let mut answers = HashMap::new();
     let mut calls = JoinSet::new();
     for question in questions {
-        let late = vec![Step::Server.unknown("its agent has not answered in time")];
+        let late = unanswered("its agent has not answered in time");
         if answers.insert(question.clone(), late).is_none()
             && let Some(link) = view.link(&question.0)
         {
@@ -412,8 +423,8 @@ async fn ask_agents<'a>(
             let request = v1::CheckLoginRequest {
                 user: account.to_string(),
                 target: Some(target.clone()),
-                proof: proof.cloned(),
                 runs_login: with_login == Some(question),
+                ..common.clone()
             };
             let limit = if request.runs_login { limit } else { TIMEOUT };
             let link = link.clone();
@@ -427,11 +438,17 @@ async fn ask_agents<'a>(
         }
     }
     while let Ok(Some(Ok((question, steps)))) = timeout_at(deadline, calls.join_next()).await {
-        let failed =
-            |error| vec![Step::Server.unknown(runtime::printable(&runtime::chain_text(&error)))];
+        let failed = |error| unanswered(&runtime::printable(&runtime::chain_text(&error)));
         answers.insert(question, steps.unwrap_or_else(failed));
     }
     answers
+}
+
+fn unanswered(why: &str) -> CheckedLogin {
+    CheckedLogin {
+        steps: vec![Step::Server.unknown(why)],
+        ..CheckedLogin::default()
+    }
 }
 
 /// Returns why a server can't show this profile in a browser.

@@ -7,7 +7,7 @@ use proto::{BrokerUser, SessionProfileId, Username};
 use super::access::{Access, Directory};
 use super::list_sessions::list_sessions;
 use super::login_keys::{has_code, prepare_keys, promise_keys};
-use super::remarks::{add_handovers, add_obstacles, add_remarks};
+use super::remarks::{add_closures, add_handovers, add_obstacles, add_remarks};
 use super::reply::Answer;
 use super::request::Request;
 use super::services::FarmServices;
@@ -64,6 +64,7 @@ pub(super) async fn list_profiles<'a>(
         add_remarks(&mut profiles, &view, user, now, backend.clients.take_overs);
         add_handovers(&mut profiles, &view, user);
         add_obstacles(&mut profiles, &view, user);
+        add_closures(&mut profiles, &view, services.clock.since_epoch());
     }
     Answer::Profiles {
         profiles,

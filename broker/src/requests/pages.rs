@@ -19,6 +19,7 @@ use crate::auth::{
     Authenticated, CookieLogin, Credentials, Granted, ServerGuesses, Terms, WhyDenied, WhyKept,
 };
 use crate::config::{AuthConfig, Mechanism};
+use crate::farm::maintenance::Closure;
 use crate::farm::names::ServerAddress;
 use crate::farm::view::FarmView;
 use crate::live_config::{Backend, Settings};
@@ -75,6 +76,8 @@ pub enum NoDesktop {
     Limit,
     Waiting(NodeId),
     NoServer,
+    /// All servers of the profile are drained.
+    Closed(Text),
     NoSuchSession,
 }
 
@@ -97,6 +100,7 @@ impl NoDesktop {
             Self::NoServer => text!(
                 "No server can show this desktop in a browser at the moment. Try again later, or ask your administrator."
             ),
+            Self::Closed(text) => text.clone(),
             Self::NoSuchSession => {
                 text!("This desktop has ended, or only X2Go Client can resume it.")
             }
@@ -310,10 +314,16 @@ impl PageGate {
         let selected = match reply.answer {
             Answer::Selected(selected) => selected,
             Answer::NoServer { is_limit: true, .. } => return Err(NoDesktop::Limit),
-            Answer::NoServer { .. } if *wanted == WantedDesktop::Any => {
-                return Err(NoDesktop::NoServer);
+            Answer::NoServer { .. } if *wanted != WantedDesktop::Any => {
+                return Err(NoDesktop::NoSuchSession);
             }
-            Answer::NoServer { .. } => return Err(NoDesktop::NoSuchSession),
+            Answer::NoServer { .. } => {
+                let now = self.broker.services.clock.since_epoch();
+                let profile = backend.profiles.get(profile);
+                let closure = profile.and_then(|it| Closure::of_profile(&self.view(), it, now));
+                let closure = closure.filter(Closure::has_begun);
+                return Err(closure.map_or(NoDesktop::NoServer, |it| NoDesktop::Closed(it.text())));
+            }
             Answer::TryAgain { node, .. } => return Err(NoDesktop::Waiting(node)),
             _ => return Err(NoDesktop::NoSuchProfile),
         };

@@ -1,12 +1,15 @@
-//! Remarks beside the names of profiles, about notices that no desktop has shown, and about faults that stop a start.
+//! Remarks beside the names of profiles, about notices that no desktop has shown, faults that stop a start, and maintenance.
 //!
 //! The protocol has no field for messages, and X2Go Client has room for a few words only. They are the broker's own,
 //! so that no server can put a text into the answer.
+
+use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
 use proto::{Code, Username};
 
 use super::list_sessions::Listed;
+use crate::farm::maintenance::Closure;
 use crate::farm::view::FarmView;
 use crate::operator_service::text::span;
 
@@ -57,6 +60,20 @@ pub(super) fn add_handovers(profiles: &mut [Listed<'_>], view: &FarmView, user: 
                 .remark
                 .get_or_insert_with(|| "open in your other session; do not end".to_owned());
         }
+    }
+}
+
+/// Gives the date of a maintenance of the session's server, or else of all servers, unless a profile has another remark.
+pub(super) fn add_closures(profiles: &mut [Listed<'_>], view: &FarmView, now: Duration) {
+    for listed in profiles.iter_mut().filter(|listed| listed.remark.is_none()) {
+        let closure = match listed.session.as_ref().and_then(|it| view.node(&it.server)) {
+            // A drain leaves the session to its user, until a deadline.
+            Some(server) if server.reachability.is_live() && !server.is_closed(now) => {
+                Closure::planned(server, now).filter(|it| !it.has_begun())
+            }
+            _ => Closure::of_profile(view, listed.profile, now),
+        };
+        listed.remark = closure.and_then(|closure| closure.remark());
     }
 }
 

@@ -147,9 +147,10 @@ impl<G: DesktopGate> DesktopServices<G> {
             target: Some(target),
             proof: desktop.proof.clone(),
             runs_login: false,
+            profiles: Vec::new(),
         };
         let check = agent.check_login(request, CHECK_TIMEOUT);
-        failure.explain(check.await.unwrap_or_default());
+        failure.explain(check.await.map(|it| it.steps).unwrap_or_default());
     }
 
     fn report_end(

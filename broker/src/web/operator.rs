@@ -70,6 +70,7 @@ impl OperatorPage {
             config,
             sessions: Sessions::default(),
             orders: orders::Orders::default(),
+            reporting: tokio::sync::Semaphore::new(1),
             is_encrypted: tls.is_some(),
         };
         let site = Site {
@@ -169,10 +170,11 @@ async fn farm(
 ) -> Response {
     let query = query.unwrap_or_default();
     let field = |name| form::field(query.as_bytes(), name).trim().to_owned();
-    let (events, problems) = tokio::join!(
+    let (events, mut problems) = tokio::join!(
         page.events(EventsRequest::default(), &query),
         page.problems()
     );
+    problems.retain(|problem| !problem.is_note());
     let farm = &page.sources.farm;
     render(&FarmPage {
         frame: page.frame(&operator),
@@ -210,7 +212,11 @@ async fn server(
         node: node.clone(),
         ..EventsRequest::default()
     };
-    let (events, mut problems) = tokio::join!(page.events(wanted, &query), page.problems());
+    let (events, mut problems, rules) = tokio::join!(
+        page.events(wanted, &query),
+        page.problems(),
+        page.rules_of(&node)
+    );
     problems.retain(|problem| problem.host == node);
     let sessions = page
         .sessions_with_load(&SessionsRequest {
@@ -221,6 +227,7 @@ async fn server(
     render(&ServerPage {
         frame: page.frame(&operator),
         server,
+        rules,
         problems,
         sessions,
         events,
@@ -306,6 +313,7 @@ async fn ask_about_drain(
         Some(server) => render(&DrainPage {
             frame: page.frame(&operator),
             drained_at: page.drained_at(&node),
+            closed_profiles: page.profiles_only_on(&node),
             server,
         }),
         None => page.unknown_server(&operator, &node),

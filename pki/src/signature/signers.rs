@@ -1,10 +1,10 @@
-//! Signatures of proofs that a user has logged in, and the certificates of their signers.
+//! Signatures of policies and of proofs that a user has logged in, and the certificates of their signers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use proto::{LoginProof, v1};
-use runtime::Clock;
+use proto::{LoginProof, Stored as _, v1};
+use runtime::{Clock, UnixTime};
 
 use super::{SignStatementError, TrustedLeaf, VerifyStatementError};
 use crate::identity::{Identity, IdentityWatch};
@@ -91,12 +91,41 @@ impl Identity {
         Ok(self.as_signer_of([&time[..], &signature].concat()))
     }
 
-    fn as_signer_of(&self, token: Vec<u8>) -> v1::LoginProof {
-        let signer = self.chain().first().map(|leaf| leaf.to_vec());
-        v1::LoginProof {
-            token,
-            signer: signer.unwrap_or_default(),
+    pub fn sign_policy(&self, policy: &v1::Policy) -> Result<v1::SignedPolicy, SignStatementError> {
+        let policy = policy.to_bytes();
+        let signature = self.sign(POLICY_CONTEXT, &policy)?.to_vec();
+        Ok(v1::SignedPolicy {
+            policy,
+            signature,
+            signer: self.leaf(),
+        })
+    }
+
+    /// Returns the policy if root on the broker that it names has signed it.
+    pub fn verify_policy(
+        &self,
+        signed: &v1::SignedPolicy,
+        now: UnixTime,
+    ) -> Result<v1::Policy, VerifyStatementError> {
+        let leaf = self.trusted_leaf(&signed.signer, now)?;
+        let signer = leaf.subject();
+        if signer.role != Role::Auth {
+            return Err(VerifyStatementError::Role(signer.role));
         }
+        leaf.verify(POLICY_CONTEXT, &signed.policy, &signed.signature)?;
+        v1::Policy::from_bytes(&signed.policy)
+            .filter(|policy| policy.broker == signer.node.as_str())
+            .ok_or(VerifyStatementError::Signature)
+    }
+
+    fn leaf(&self) -> Vec<u8> {
+        let leaf = self.chain().first();
+        leaf.map(|leaf| leaf.to_vec()).unwrap_or_default()
+    }
+
+    fn as_signer_of(&self, token: Vec<u8>) -> v1::LoginProof {
+        let signer = self.leaf();
+        v1::LoginProof { token, signer }
     }
 }
 
@@ -122,6 +151,7 @@ impl TrustedLeaf {
 /// Separates the signatures from others with the same key.
 const CONTEXT: &str = "login";
 const CHECK_CONTEXT: &str = "check-login";
+const POLICY_CONTEXT: &str = "policy";
 
 /// Clients can't fill this: it holds only certificates that the CA has issued for these roles, and a
 /// farm has far fewer of them.

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::id::SessionId;
 use super::kind::{Parts, SessionKind};
-use crate::v1::ClientKind;
+use crate::v1::{ClientKind, Limits};
 use crate::{SessionProfileId, Username};
 
 /// Whether a session is running or suspended.
@@ -40,6 +40,8 @@ pub struct Session {
     /// The profile that it was started with, if that is known.
     pub profile: Option<SessionProfileId>,
     pub client: Client,
+    /// Those that its server applies.
+    pub limits: Limits,
 }
 
 /// The last client of a session. The user can forge it.

@@ -67,6 +67,7 @@ impl SessionRecord {
             state: self.state,
             // Unknown: the record has only a local time.
             last_used: 0,
+            limits: crate::v1::Limits::default(),
             profile: None,
             client: self.last_client(),
         }

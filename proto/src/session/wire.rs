@@ -26,6 +26,7 @@ impl From<Session> for v1::Session {
                 .map(|address| address.to_string())
                 .unwrap_or_default(),
             client_kind: session.client.kind.into(),
+            limits: Some(session.limits).filter(|limits| !limits.is_empty()),
             profile: session.profile.map(|id| id.to_string()).unwrap_or_default(),
         }
     }
@@ -47,6 +48,7 @@ impl TryFrom<v1::Session> for Session {
                 }
             },
             last_used: wire.last_used,
+            limits: wire.limits.unwrap_or_default(),
             client: Client {
                 address: wire.client_address.parse().ok(),
                 kind: wire.client_kind(),

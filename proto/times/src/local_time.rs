@@ -8,6 +8,8 @@ use jiff::fmt::strtime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
 
+use crate::parse_duration;
+
 /// Formats seconds since 1970 as `2026-12-28 18:00 UTC+1`.
 pub fn local_time(seconds: u64) -> String {
     format_in(&TimeZone::system(), seconds).unwrap_or_else(|| "an unknown date".to_owned())
@@ -28,6 +30,19 @@ pub fn parse_time(text: &str, now: u64) -> Option<u64> {
 /// Returns the last days up to that of `now`, each with its date and its seconds since 1970.
 pub fn local_days(n_days: u64, now: u64) -> Vec<(String, Range<u64>)> {
     days_in(&TimeZone::system(), n_days, now)
+}
+
+/// Parses a date, or a time before the day of `now` in whole days. Returns the date as [`local_days`] writes it.
+pub fn parse_day(text: &str, now: u64) -> Option<String> {
+    let text = text.trim();
+    if text.contains('-') {
+        let date = Date::strptime("%Y-%m-%d", text).ok()?;
+        return (date.year() >= 1970).then(|| date.to_string());
+    }
+    let span = parse_duration(text).or_else(|| parse_duration(&format!("{text}d")))?;
+    let whole_days = Some(span).filter(|span| span.as_secs().is_multiple_of(24 * 3600))?;
+    let date = local_date_time(now)?.date().checked_sub(whole_days).ok()?;
+    (date.year() >= 1970).then(|| date.to_string())
 }
 
 fn days_in(zone: &TimeZone, n_days: u64, now: u64) -> Vec<(String, Range<u64>)> {
@@ -169,5 +184,18 @@ mod tests {
         let west = format_in(&TimeZone::posix("NST3:30").unwrap(), 86_400).unwrap();
         assert_eq!(west, "1970-01-01 20:30 UTC-3:30");
         assert_eq!(format_in(&berlin(), u64::MAX), None);
+    }
+
+    #[test]
+    fn days_are_read_as_people_write_them() {
+        let now = super::parse_time("2026-12-08 12:00", 0).unwrap();
+        let day = |text| super::parse_day(text, now);
+        for text in ["7", "7d", "1w", "7 days", "2026-12-01", "2026-12-1"] {
+            assert_eq!(day(text).as_deref(), Some("2026-12-01"), "{text}");
+        }
+        assert_eq!(day("0").as_deref(), Some("2026-12-08"));
+        for text in ["", "5h", "-1", "1-12-26", "2026-02-30", "99999999999"] {
+            assert_eq!(day(text), None, "{text}");
+        }
     }
 }

@@ -139,6 +139,8 @@ impl<'m> Host<'m> {
             readiness: Readiness::Ready,
             shutdown_at: None,
             drained_at: None,
+            planned: None,
+            closes_soon: false,
         };
         v1::NodeState::from(state).try_into().unwrap()
     }

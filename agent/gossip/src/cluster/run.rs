@@ -135,8 +135,9 @@ impl Run {
 
     async fn start_round(&mut self) -> Result<(), SignStatementError> {
         let identity = self.shared.config.identity.borrow().clone();
+        let has_new_labels = self.shared.labels.borrow_and_update().has_changed();
         // In the first round, and after each renewal of our certificate.
-        if self.signed_with != identity.serial() {
+        if self.signed_with != identity.serial() || has_new_labels {
             self.advertise(&identity).await?;
             identity.serial().clone_into(&mut self.signed_with);
         }
@@ -185,11 +186,12 @@ impl Run {
     /// Signs our advert with the current certificate, and sets it in chitchat.
     async fn advertise(&self, identity: &Identity) -> Result<(), SignStatementError> {
         let Shared { config, filter, .. } = &self.shared;
-        let advert = if self.address == config.advertise {
+        let mut advert = if self.address == config.advertise {
             config.advert.clone()
         } else {
             moved_advert(&config.advert, self.address.ip())
         };
+        advert.labels.clone_from(&self.shared.labels.borrow());
         let advertise = |chitchat: &mut Chitchat| -> Result<(), SignStatementError> {
             let id = chitchat.self_chitchat_id().clone();
             let state = chitchat.self_node_state();

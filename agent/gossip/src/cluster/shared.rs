@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use proto::Labels;
 use tokio::sync::{Notify, watch};
 
 use super::answered::Answered;
@@ -15,6 +16,8 @@ pub(super) struct Shared {
     pub(super) config: Arc<ClusterConfig>,
     /// The address that this member advertises now. Its own cell selects it.
     pub(super) address: Arc<watch::Sender<SocketAddr>>,
+    /// The labels that this member advertises now.
+    pub(super) labels: watch::Receiver<Labels>,
     /// Outlasts a run, since a new one calls only some of the seeds.
     pub(super) answered: Answered,
     pub(super) transport: Arc<dyn Transport>,

@@ -75,6 +75,7 @@ fn session(id: &str) -> Session {
         user: Username::parse("alice").unwrap(),
         state: SessionState::Running,
         last_used: 0,
+        limits: proto::policy::Limits::default(),
         profile: None,
         client: proto::Client::default(),
     }

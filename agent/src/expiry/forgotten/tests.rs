@@ -1,15 +1,18 @@
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::notice::Cause;
 use proto::v1::ClientKind;
 use proto::{AtDeadline, Deadline, Drain, SessionProfileId, Username};
 use runtime::{Clock, ManualClock, UnixTime};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::Forgotten;
 use crate::config::SessionLimits;
 use crate::inventory::{Purpose, Request};
 use crate::operations::Operations;
+use crate::rules::Rules;
 use crate::testing::{Server, wait_real_time};
 
 /// A server whose sessions may be suspended for 20 hours. Its setuid program only records its arguments, and fails
@@ -17,6 +20,7 @@ use crate::testing::{Server, wait_real_time};
 struct Fixture {
     server: Server,
     clock: ManualClock,
+    rules: watch::Sender<Arc<Rules>>,
     _task: JoinSet<()>,
 }
 
@@ -33,8 +37,12 @@ impl Fixture {
         let server = Server::start_limited(clock.clone(), PROGRAM, Some(3)).await;
         let operations = Operations::new(server.inventory.clone(), server.shim.clone());
         let inventory = server.inventory.clone();
+        let rules = watch::Sender::new(Arc::new(Rules {
+            suspended: limits,
+            ..Rules::default()
+        }));
         let forgotten = Forgotten {
-            limits,
+            rules: rules.subscribe(),
             inventory,
             operations,
             clock,
@@ -44,8 +52,14 @@ impl Fixture {
         Self {
             server,
             clock: manual_clock,
+            rules,
             _task: task,
         }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut SessionLimits)) {
+        self.rules
+            .send_modify(|rules| change(&mut Arc::make_mut(rules).suspended));
     }
 
     /// Sets the clock to this long after the time in the rows of the sessions.
@@ -120,6 +134,28 @@ async fn session_ends_after_limit_and_notice_whatever_the_clock_says() {
         fixture.wait(29, &[]).await;
         fixture.wait_until_ran(&["alice terminatesession"]).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn limit_that_is_corrected_during_the_notice_saves_the_session() {
+    let fixture = Fixture::new(limits()).await;
+    fixture.server.session("alice", "S");
+    fixture.wait(28, &[]).await;
+    assert_eq!(fixture.server.inventory.snapshot().notices.len(), 1);
+    fixture.change(|limits| limits.usual = Some(5 * DAY));
+    fixture.wait(48, &[]).await;
+    assert_eq!(fixture.server.inventory.snapshot().notices.len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_changes_of_the_rules_do_not_restart_the_notice() {
+    let fixture = Fixture::new(limits()).await;
+    fixture.server.session("alice", "S");
+    fixture.wait(28, &[]).await;
+    fixture.change(|limits| limits.add("profile cad", Some(DAY)).unwrap());
+    fixture.change(|limits| limits.usual = Some(19 * HOUR));
+    fixture.wait(1, &[]).await;
+    fixture.wait_until_ran(&["alice terminatesession"]).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -47,6 +47,7 @@ mod tests {
             user: Username::parse("alice").unwrap(),
             state: SessionState::Suspended,
             last_used: 1_795_323_519,
+            limits: proto::policy::Limits::default(),
             profile: None,
             client: proto::Client::default(),
         };

@@ -1,22 +1,33 @@
 //! Calls about existing sessions, xpra sessions, desktops, temporary keys and drains. Most need a proof that
 //! the user has logged in.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use proto::notice::Cause;
+use proto::usage::MAX_ANSWER_BYTES;
 use proto::v1::act_for_operator_request::Act;
 use proto::v1::{
     ActForOperatorRequest, AddKeyRequest, CheckLoginRequest, EndLoginsRequest,
-    ExplainStartsRequest, ListDesktopsRequest, ListSessionsRequest, ListXpraSessionsRequest,
-    LoginProof, MissingProgramsRequest, MissingProgramsResponse, SetDrainRequest, SuspendRequest,
-    TerminateRequest, UsageRequest, UsageResponse, XpraServer,
+    ExplainStartsRequest, Limits, ListDesktopsRequest, ListSessionsRequest,
+    ListXpraSessionsRequest, LoginProof, MissingProgramsRequest, MissingProgramsResponse,
+    SetPolicyRequest, SignedPolicy, StatusRequest, SuspendRequest, TerminateRequest, UsageRequest,
+    UsageResponse, XpraServer,
 };
 use proto::{
-    ADD_KEY_TIMEOUT, Desktop, Drain, FailedStart, KeyOutcome, NodeState, SessionId, SessionRecord,
-    StepResult, Username, WireError,
+    ADD_KEY_TIMEOUT, Desktop, DrainCall, DrainOrder, FailedStart, KeyOutcome, NodeState, SessionId,
+    SessionRecord, StepResult, Username, WireError,
 };
 
 use super::link::{AgentLink, AskError, LONGEST_TIMEOUT};
+
+/// What a server says about a login.
+#[derive(Debug, Default)]
+pub(crate) struct CheckedLogin {
+    pub(crate) steps: Vec<StepResult>,
+    /// By profile.
+    pub(crate) limits: HashMap<String, Limits>,
+}
 
 impl AgentLink {
     /// Returns when the session is suspended. `cause` is the user's order on the page, or a take-over.
@@ -97,7 +108,7 @@ impl AgentLink {
         request: UsageRequest,
         limit: Duration,
     ) -> Result<UsageResponse, AskError> {
-        let mut client = self.client().max_decoding_message_size(MAX_WEEK_BYTES);
+        let mut client = self.client().max_decoding_message_size(MAX_ANSWER_BYTES);
         self.answer(limit, client.usage(request)).await
     }
 
@@ -107,20 +118,20 @@ impl AgentLink {
             .map(drop)
     }
 
-    /// Starts a drain, or ends the current one if `drain` is None. `proof` is that of the operator, who has
-    /// logged in. Returns the new state of the server.
-    pub async fn set_drain(
+    /// `proof` is that of the operator, who has logged in. Returns the new state of the server.
+    pub async fn change_drain(
         &self,
-        drain: Option<Drain>,
+        order: DrainOrder,
         proof: Option<&LoginProof>,
     ) -> Result<NodeState, AskError> {
-        let request = SetDrainRequest {
-            proof: proof.cloned(),
-            ..drain.map(Into::into).unwrap_or_default()
+        let mut client = self.client();
+        let call = async {
+            match order.into_call(proof.cloned()) {
+                DrainCall::Set(request) => client.set_drain(request).await,
+                DrainCall::Plan(request) => client.plan_drain(request).await,
+            }
         };
-        let response = self
-            .answer(DRAIN_TIMEOUT, self.client().set_drain(request))
-            .await?;
+        let response = self.answer(DRAIN_TIMEOUT, call).await?;
         let state = response.state.ok_or(WireError {
             message: "SetDrainResponse",
             field: "state",
@@ -136,6 +147,22 @@ impl AgentLink {
     ) -> Result<MissingProgramsResponse, AskError> {
         self.answer(LONGEST_TIMEOUT, self.client().missing_programs(needs))
             .await
+    }
+
+    pub(crate) async fn set_policy(&self, policy: Option<SignedPolicy>) -> Result<(), AskError> {
+        let request = SetPolicyRequest { policy };
+        self.answer(DRAIN_TIMEOUT, self.client().set_policy(request))
+            .await
+            .map(drop)
+    }
+
+    /// Returns lines about the limits and the groups in force.
+    pub(crate) async fn rules(&self) -> Result<Vec<String>, AskError> {
+        let mut client = self.client().max_decoding_message_size(MAX_ANSWER_BYTES);
+        let status = self
+            .answer(LONGEST_TIMEOUT, client.status(StatusRequest {}))
+            .await?;
+        Ok(status.rules)
     }
 
     /// Tells the agent how the users of its failed starts fare on other servers.
@@ -163,12 +190,15 @@ impl AgentLink {
         &self,
         request: CheckLoginRequest,
         limit: Duration,
-    ) -> Result<Vec<StepResult>, AskError> {
+    ) -> Result<CheckedLogin, AskError> {
         let answer = self
             .answer(limit, self.client().check_login(request))
             .await?;
         let steps = answer.steps.into_iter().take(MAX_STEPS);
-        Ok(steps.map(StepResult::from_server).collect())
+        Ok(CheckedLogin {
+            steps: steps.map(StepResult::from_server).collect(),
+            limits: answer.limits,
+        })
     }
 
     /// Installs a temporary key for the user's account.
@@ -255,8 +285,6 @@ pub const SUSPEND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Longer than the agent's own limit.
 const TERMINATE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Brokers ask only for a week of usage.
-const MAX_WEEK_BYTES: usize = 1 << 20;
 
 /// x2golistdesktops takes 0.2 to 0.4 s on an idle server. All servers are asked concurrently,
 /// so this is also the longest time that a user waits.

@@ -508,6 +508,8 @@ fn unknown_state() -> NodeState {
         },
         shutdown_at: None,
         drained_at: None,
+        planned: None,
+        closes_soon: false,
     }
 }
 

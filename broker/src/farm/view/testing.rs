@@ -71,6 +71,7 @@ pub(crate) fn session(user_name: &str, id: &str) -> Session {
         user: user(user_name),
         state: SessionState::Running,
         last_used: 0,
+        limits: proto::policy::Limits::default(),
         profile: None,
         client: proto::Client::default(),
     }
@@ -94,6 +95,8 @@ pub(crate) fn state(generation: u64, version: u64, active: u32) -> NodeState {
         readiness: Readiness::Ready,
         shutdown_at: None,
         drained_at: None,
+        planned: None,
+        closes_soon: false,
     }
 }
 

@@ -66,6 +66,7 @@ fn servers_are_found_by_each_of_their_names() {
     let find = |name: &str| {
         let request = StatusRequest {
             with_profiles: false,
+            drain_from: None,
             servers: vec![name.to_owned()],
             labels: String::new(),
         };
@@ -164,6 +165,7 @@ fn servers_are_selected_by_their_labels() {
     let select = |labels: &str| {
         let request = StatusRequest {
             with_profiles: false,
+            drain_from: None,
             servers: vec![],
             labels: labels.to_owned(),
         };

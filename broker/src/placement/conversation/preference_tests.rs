@@ -42,6 +42,11 @@ fn server_with_a_shutdown_gets_sessions_only_if_no_other_has_room() {
     members[0].state.shutdown_at = Some(1);
     assert!(talk(&members, &[], "").1.ends_with("(shutdown scheduled)"));
     assert_eq!(talk(&members, &[], "t").0, "s1 s0");
+
+    members[0].state.shutdown_at = None;
+    members[0].state.closes_soon = true;
+    assert!(talk(&members, &[], "").1.ends_with("(drain planned)"));
+    assert_eq!(talk(&members, &[], "t").0, "s1 s0");
 }
 
 /// Answers successive requests: `c` refused as crowded, `w` since the login would fail, `o` as crowded with a state that has

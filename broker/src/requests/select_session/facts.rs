@@ -1,5 +1,6 @@
 //! What is known before a server is asked: who wants what, the settings, and one snapshot of the profile's servers.
 
+use std::cell::LazyCell;
 use std::time::Duration;
 
 use proto::v1::LoginProof;
@@ -187,6 +188,26 @@ impl<'a> Facts<'a> {
         with_legacy.collect()
     }
 
+    /// Returns the servers of the profiles with a class now, unless this profile has one itself.
+    pub(super) fn reserved_for_others(&self, since_epoch: Duration) -> Vec<ProfileServers<'a>> {
+        let moments = LazyCell::new(|| {
+            [since_epoch, since_epoch + BEFORE_CLASS].map(|it| times::local_date_time(it.as_secs()))
+        });
+        let has_class = |profile: &&SessionProfile| {
+            profile.reserved.iter().any(|period| match &*moments {
+                [Some(now), Some(soon)] => period.overlaps(now, soon),
+                _ => false,
+            })
+        };
+        if has_class(&self.applicant.profile) {
+            return Vec::new();
+        }
+        let classes = self.applicant.profiles.iter().filter(has_class);
+        classes
+            .map(|profile| self.view.servers_of(profile))
+            .collect()
+    }
+
     /// Like [`Self::server_at`], by the name of the server.
     pub(super) fn server(&self, node: &NodeId) -> Option<Server<'a>> {
         let among_legacy = || {
@@ -268,3 +289,6 @@ impl<'a> Server<'a> {
         }
     }
 }
+
+/// For how long before a class its servers are kept free.
+const BEFORE_CLASS: Duration = Duration::from_hours(1);

@@ -127,8 +127,11 @@ impl<'a> SlotSearch<'a> {
             preferred: &facts.preferred(),
         };
         let context = facts.view.placement_context(facts.policy.key);
+        let mut placement = Placement::begin(session, facts.n_hosts(), server_at, context);
+        let reserved = facts.reserved_for_others(progress.now.since_epoch);
+        placement.avoid_reserved(|node| reserved.iter().any(|it| it.position(node).is_some()));
         Self {
-            placement: Placement::begin(session, facts.n_hosts(), server_at, context),
+            placement,
             pass,
             current: None,
         }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::StatusCode;
 use proto::v1::act_for_operator_request::Act;
-use proto::{AtDeadline, Deadline, Drain, NodeId, Permission, SessionId, Username};
+use proto::{AtDeadline, Deadline, Drain, DrainOrder, NodeId, Permission, SessionId, Username};
 use tracing::info;
 
 use super::orders::{Outcome, new_form_id};
@@ -19,7 +20,7 @@ use super::state::{Page, PageState, no_session};
 use crate::farm::agents::AskError;
 use crate::farm::view::feed::FarmEvent;
 use crate::frontend::form::field;
-use crate::operator_service::text::{OLD_AGENT, details};
+use crate::operator_service::text::{OLD_AGENT, details, plan};
 use crate::web::common::render;
 
 /// What the path of a form asks of a server.
@@ -113,22 +114,27 @@ pub(super) fn text_of(error: &AskError) -> String {
     }
 }
 
-/// Parses the form of a drain. Returns none if the deadline is invalid, or missing for its action.
-fn requested(form: &[u8], now: Duration) -> Option<Drain> {
-    let action = field(form, "then").parse::<AtDeadline>().ok()?;
-    let deadline = match field(form, "hours").as_str() {
-        // Without a time, the drain lasts until an operator ends it. The other actions need a time.
-        "" if action == AtDeadline::Accept => None,
-        hours => {
-            let seconds = hours.parse::<u64>().ok()?.checked_mul(3600)?;
-            let at = now.as_secs().checked_add(seconds)?;
-            Some(Deadline { at, action }.check(now).ok()?)
-        }
+/// Parses the form of a drain.
+fn requested(form: &[u8], now: Duration) -> anyhow::Result<DrainOrder> {
+    let time = |name| match field(form, name).as_str() {
+        "" => Ok(None),
+        text => times::parse_time(text, now.as_secs())
+            .map(Some)
+            .with_context(|| format!("the broker's time zone has no time {text:?}")),
     };
-    Some(Drain {
-        deadline,
-        ..Drain::new(&field(form, "reason"))
-    })
+    let from = time("from")?;
+    let action = field(form, "then").parse::<AtDeadline>()?;
+    let at = match field(form, "hours").as_str() {
+        "" if action == AtDeadline::Accept => None,
+        "" => Some(from.context("choose a deadline for the sessions that are left")?),
+        hours => Some(from.unwrap_or(now.as_secs()) + u64::from(hours.parse::<u16>()?) * 3600),
+    };
+    let drain = Drain {
+        deadline: at.map(|at| Deadline { at, action }),
+        until: time("until")?,
+        ..Drain::new(&field(form, "reason")).with_message(&field(form, "message"))?
+    };
+    Ok(DrainOrder::new(drain, from, now)?)
 }
 
 impl Page {
@@ -139,27 +145,41 @@ impl Page {
         order: Order,
         form: Bytes,
     ) -> Outcome {
-        let invalid = |problem| Outcome::Refused(StatusCode::BAD_REQUEST, problem);
-        let drain = match order {
+        let order = match order {
             Order::Session(id) => return self.act(&operator, &node, id, &form).await,
-            Order::Undrain => None,
-            Order::Drain => {
-                let Some(drain) = requested(&form, self.sources.farm.clock.since_epoch()) else {
-                    return invalid(
-                        "Choose a time at which the sessions are to be suspended or terminated."
-                            .to_owned(),
-                    );
-                };
-                match drain.with_message(&field(&form, "message")) {
-                    Ok(drain) => Some(drain),
-                    Err(error) => return invalid(format!("{node} was not changed: {error}.")),
+            Order::Undrain if field(&form, "planned").is_empty() => DrainOrder::End,
+            Order::Undrain => DrainOrder::CancelPlan,
+            Order::Drain => match requested(&form, self.sources.farm.clock.since_epoch()) {
+                Ok(order) => order,
+                Err(error) => {
+                    let problem = format!("{node} was not changed: {error}.");
+                    return Outcome::Refused(StatusCode::BAD_REQUEST, problem);
                 }
-            }
+            },
         };
-        match self.change_since(&form, &node) {
+        let change = match order {
+            DrainOrder::Start(_) | DrainOrder::End => self.change_since(&form, &node),
+            DrainOrder::Plan(_) | DrainOrder::CancelPlan => self.change_of_plan_since(&form, &node),
+        };
+        match change {
             Some(problem) => Outcome::Refused(StatusCode::CONFLICT, problem),
-            None => self.set_drain(&operator, &node, drain).await,
+            None => self.change_drain(&operator, &node, order).await,
         }
+    }
+
+    /// Like [`Self::change_since`], for the planned drain.
+    fn change_of_plan_since(&self, form: &[u8], node: &str) -> Option<String> {
+        let shown: u64 = field(form, "planned_from").parse().ok()?;
+        let change = match self.server(node)?.planned {
+            Some(now) if now.from != shown => {
+                format!("{} has planned a drain {}", now.by, plan(&now))
+            }
+            None if shown != 0 => "the planned drain has ended or was cancelled".to_owned(),
+            _ => return None,
+        };
+        Some(format!(
+            "Your order was not carried out, because {change} meanwhile."
+        ))
     }
 
     /// Describes how the drain of a server has changed since this form was shown.
@@ -179,13 +199,13 @@ impl Page {
         ))
     }
 
-    async fn set_drain(&self, operator: &Operator, node: &str, drain: Option<Drain>) -> Outcome {
+    async fn change_drain(&self, operator: &Operator, node: &str, order: DrainOrder) -> Outcome {
         let view = self.sources.farm.feed.view();
         let Some(link) = NodeId::parse(node).ok().and_then(|id| view.link(&id)) else {
             return Outcome::Refused(StatusCode::NOT_FOUND, format!("{node} is down."));
         };
-        let starts = drain.is_some();
-        match link.set_drain(drain, operator.proof.as_ref()).await {
+        let starts = matches!(order, DrainOrder::Start(_) | DrainOrder::Plan(_));
+        match link.change_drain(order, operator.proof.as_ref()).await {
             Ok(state) => {
                 info!(user = %operator.user, %node, drain = starts, "an operator changed a drain");
                 // The next page shows it.
@@ -268,7 +288,7 @@ impl Page {
 mod tests {
     use std::time::Duration;
 
-    use proto::{AtDeadline, Deadline, Drain};
+    use proto::{AtDeadline, Deadline, Drain, DrainOrder};
 
     use super::requested;
 
@@ -297,7 +317,18 @@ mod tests {
             ("reason=&hours=0&then=accept", None),
         ];
         for (form, expected) in rows {
-            assert_eq!(requested(form.as_bytes(), now), expected, "{form}");
+            let found = requested(form.as_bytes(), now).ok();
+            assert_eq!(found, expected.map(DrainOrder::Start), "{form}");
         }
+        let form = b"from=1970-01-02T00:00Z&until=1970-01-03T00:00Z&hours=&then=terminate";
+        let Ok(DrainOrder::Plan(plan)) = requested(form, now) else {
+            panic!("no plan");
+        };
+        let times = (
+            plan.from,
+            plan.drain.eviction().map(|it| it.at),
+            plan.drain.end(),
+        );
+        assert_eq!(times, (86_400, Some(86_400), Some(172_800)));
     }
 }

@@ -10,7 +10,7 @@ use super::farm_map::{Choice, Condition, FarmMap, count, load};
 use super::orders::new_form_id;
 use crate::operator_service::events::Events;
 use crate::operator_service::text::{
-    ago, client, details, each_host, hang, remaining, session_need, span, user_load,
+    ago, client, details, each_host, hang, limits, plan, remaining, session_need, span, user_load,
 };
 use crate::operator_service::{LoginReport, ServerState, StepRow, summary};
 
@@ -71,6 +71,8 @@ pub(super) struct AllProblemsPage {
 pub(super) struct ServerPage {
     pub(super) frame: Frame,
     pub(super) server: Server,
+    /// Its limits and groups, as its agent describes them.
+    pub(super) rules: Vec<String>,
     pub(super) problems: Vec<Problem>,
     pub(super) sessions: Vec<Session>,
     pub(super) events: Events,
@@ -131,6 +133,22 @@ pub(super) struct DrainPage {
     pub(super) server: Server,
     /// Identifies the drain that the page shows; 0 for none.
     pub(super) drained_at: u64,
+    /// The names of the profiles that have no other server.
+    pub(super) closed_profiles: String,
+}
+
+impl DrainPage {
+    /// Identifies the plan that the page shows; 0 for none.
+    fn planned_from(&self) -> u64 {
+        self.server.planned.as_ref().map_or(0, |plan| plan.from)
+    }
+
+    /// Returns whether it has a drain apart from the planned one.
+    fn is_drained(&self) -> bool {
+        let plan_has_begun = (1..=self.frame.now).contains(&self.planned_from());
+        ServerState::of(&self.server) == ServerState::Draining
+            && (self.drained_at > 0 || !plan_has_begun)
+    }
 }
 
 /// An order that may still take effect.

@@ -13,6 +13,8 @@ use super::pages::{Frame, ProblemPage};
 use super::sessions::{Operator, Sessions};
 use crate::access::groups::GroupsHandle;
 use crate::config::OperatorsConfig;
+use crate::farm::maintenance::closed_profiles;
+use crate::farm::names::first_names;
 use crate::frontend::form;
 use crate::operator_service::events::Events;
 use crate::operator_service::text::without_consequences;
@@ -34,6 +36,8 @@ pub(super) struct Page {
     pub(super) config: OperatorsConfig,
     pub(super) sessions: Sessions,
     pub(super) orders: Orders,
+    /// Held while a report of the usage is made, which can take much memory.
+    pub(super) reporting: tokio::sync::Semaphore,
     /// Whether the page is served with HTTPS.
     pub(super) is_encrypted: bool,
 }
@@ -53,6 +57,24 @@ impl Page {
         server
             .and_then(|server| server.state.drained_at)
             .unwrap_or(0)
+    }
+
+    /// Returns nothing unless the agent answers.
+    pub(super) async fn rules_of(&self, node: &str) -> Vec<String> {
+        let view = self.sources.farm.feed.view();
+        match NodeId::parse(node).ok().and_then(|node| view.link(&node)) {
+            Some(link) => link.rules().await.unwrap_or_default(),
+            None => Vec::new(),
+        }
+    }
+
+    /// Names the profiles that a drain of this server would close now.
+    pub(super) fn profiles_only_on(&self, node: &str) -> String {
+        let PageSources { farm, logins, .. } = &self.sources;
+        let drained = Vec::from_iter(NodeId::parse(node));
+        let now = farm.clock.since_epoch();
+        let closed = closed_profiles(&farm.feed.view(), &logins.profiles(), &drained, None, now);
+        first_names(closed.iter().map(String::as_str))
     }
 
     pub(super) fn sessions(&self, wanted: &SessionsRequest) -> Vec<Session> {

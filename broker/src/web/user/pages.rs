@@ -1,15 +1,18 @@
 //! The content of the page. Its template is in `broker/templates/user_page`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use askama::Template;
 use proto::notice::{Kind, Notice};
 use proto::{NodeId, SessionState, Text, plural, text};
 
-use super::card::{Card, Icon};
+use super::card::{Card, Icon, name_of};
 use super::offers::{Resume, Start};
 use super::own_sessions::OwnSession;
 use crate::config::Branding;
+use crate::farm::maintenance::Closure;
+use crate::farm::view::FarmView;
 use crate::operator_service::text::{DAY, HOUR, MINUTE};
 use crate::profiles::SessionProfile;
 use crate::web::common::Language;
@@ -37,6 +40,8 @@ pub(super) struct SessionRow {
     card: Card,
     is_running: bool,
     state: Text,
+    /// What will happen to it.
+    pub(super) outlook: Text,
     server: String,
     id: String,
     resume: Resume,
@@ -77,7 +82,19 @@ impl SessionRow {
             Resume::OnlyWithX2GoClient => Some(text!("Use X2Go Client to open it.")),
             Resume::Here(_) | Resume::Unmentioned => None,
         });
+        let idle = session.limits.idle().map(|limit| {
+            let duration = duration(limit.as_secs());
+            text!("It is suspended after {duration} without input.", duration)
+        });
+        let suspended = session.limits.suspended().map(|limit| {
+            let duration = duration(limit.as_secs());
+            text!(
+                "After {duration} of suspension, you are warned, and then it is ended.",
+                duration
+            )
+        });
         Self {
+            outlook: idle.unwrap_or_default().then(suspended),
             card: profile.map_or_else(|| Card::of_session(session), Card::of_profile),
             is_running: session.state == SessionState::Running,
             state,
@@ -91,7 +108,7 @@ impl SessionRow {
     }
 }
 
-/// Only for the state of a session, so that a catalogue can inflect it.
+/// Only for the state and the limits of a session, so that a catalogue can inflect it.
 fn duration(seconds: u64) -> Text {
     match seconds {
         _ if seconds < 2 * MINUTE => plural!("{count} second", "{count} seconds", seconds),
@@ -99,6 +116,25 @@ fn duration(seconds: u64) -> Text {
         _ if seconds < 2 * DAY => plural!("{count} hour", "{count} hours", seconds / HOUR),
         _ => plural!("{count} day", "{count} days", seconds / DAY),
     }
+}
+
+/// Returns a line about the maintenance of each profile, or a single one if that is the same for all.
+pub(super) fn closure_lines<'a>(
+    view: &FarmView,
+    profiles: impl Iterator<Item = &'a SessionProfile>,
+    now: Duration,
+) -> Vec<Text> {
+    let all = Vec::from_iter(profiles.map(|it| (name_of(it), Closure::of_profile(view, it, now))));
+    if let Some(((_, first), rest)) = all.split_first()
+        && rest.iter().all(|(_, other)| other == first)
+    {
+        return first.iter().map(Closure::text).collect();
+    }
+    let lines = all.into_iter().filter_map(|(name, closure)| {
+        let text = closure?.text();
+        Some(text!("{name}: {text}", name, text))
+    });
+    lines.collect()
 }
 
 /// Returns a notice as a line of the page. `profile` is the name of the profile of its session, if that is known.

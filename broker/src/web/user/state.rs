@@ -11,9 +11,10 @@ use runtime::Clock;
 
 use super::offers::Offers;
 use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
-use super::pages::{SessionRow, SessionsPage, line_of};
+use super::pages::{SessionRow, SessionsPage, closure_lines, line_of};
 use super::visitor::Visitor;
 use crate::auth::WhyDenied;
+use crate::farm::maintenance::Closure;
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::form::field;
 use crate::live_config::Settings;
@@ -107,12 +108,24 @@ impl UserPage {
                 lines.push(line);
             }
         }
+        let backend = settings.backend("");
+        let profiles = user.servers.profiles.iter();
+        let profiles = profiles.filter_map(|id| backend?.profiles.get(id.as_str()));
+        let closures = closure_lines(&view, profiles, self.clock.since_epoch());
+        let closures = Vec::from_iter(closures.into_iter().take(MAX_LINES));
         let sessions = own_sessions(&view, user);
         let offers = Offers::new(&settings, &view, user);
         let shown = |own: &OwnSession| {
             let profile = named_profile(own.session.profile.as_ref());
-            SessionRow::new(own, profile, offers.to_resume(own), now)
+            let mut row = SessionRow::new(own, profile, offers.to_resume(own), now);
+            let server = view.node(&own.node);
+            let plan = server.and_then(|server| Closure::planned(server, self.clock.since_epoch()));
+            row.outlook = row
+                .outlook
+                .then(plan.map(|it| it.text()).filter(|it| !closures.contains(it)));
+            row
         };
+        notices.extend(closures.iter().cloned());
         render(&SessionsPage {
             site: &settings.frontends.branding,
             language,

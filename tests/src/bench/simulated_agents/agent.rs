@@ -342,6 +342,20 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented(NOT_SIMULATED))
     }
 
+    async fn plan_drain(
+        &self,
+        _request: Request<v1::PlanDrainRequest>,
+    ) -> Result<Response<v1::SetDrainResponse>, Status> {
+        Err(Status::unimplemented(NOT_SIMULATED))
+    }
+
+    async fn set_policy(
+        &self,
+        _request: Request<v1::SetPolicyRequest>,
+    ) -> Result<Response<v1::SetPolicyResponse>, Status> {
+        Err(Status::unimplemented(NOT_SIMULATED))
+    }
+
     async fn end_logins(
         &self,
         _request: Request<v1::EndLoginsRequest>,

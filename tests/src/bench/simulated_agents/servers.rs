@@ -80,6 +80,8 @@ impl Server {
             readiness: Readiness::Ready,
             shutdown_at: None,
             drained_at: None,
+            planned: None,
+            closes_soon: false,
         }
     }
 }
@@ -125,6 +127,7 @@ fn session(number: usize, idx: usize) -> anyhow::Result<Session> {
         user: Username::parse(&user)?,
         state,
         last_used: 0,
+        limits: proto::policy::Limits::default(),
         profile: None,
         client: proto::Client::default(),
     })

@@ -6,7 +6,7 @@ use proptest::prelude::{Just, Strategy, any, prop_assert, prop_oneof, proptest};
 use proto::{Generation, SessionId, SessionProfileId, SessionRecord, SessionState};
 
 use super::{Fixture, NOW, Now, Reading, Request, State, record, request, running};
-use crate::inventory::profiles;
+use crate::inventory::{Purpose, profiles};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -111,6 +111,46 @@ proptest! {
                     prop_assert!(age.is_none());
                 }
             }
+        }
+    }
+}
+
+#[test]
+fn broker_can_not_change_the_profile_of_an_existing_session() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("profiles");
+    let ask = |fixture: &mut Fixture, profile: &str, purpose| {
+        let request = Request {
+            profile: SessionProfileId::parse(profile).ok(),
+            purpose,
+            forced: true,
+            ..request("alice")
+        };
+        fixture.state.admit(&request, fixture.now());
+    };
+    let rows = [running("alice")];
+    let profiles_of = |fixture: &Fixture| {
+        let shown = fixture.snapshot().sessions[&rows[0].id].profile.clone();
+        (shown, fixture.state.history.possible_profiles(&rows[0].id))
+    };
+    for first in [Some("cad"), None] {
+        for purpose in [Purpose::ResumeOrStart, Purpose::StartAnother] {
+            let mut fixture = Fixture::ready();
+            if let Some(profile) = first {
+                ask(&mut fixture, profile, Purpose::ResumeOrStart);
+            }
+            fixture.read(&rows);
+            let before = profiles_of(&fixture);
+            assert_eq!(before.0.as_ref().map(SessionProfileId::as_str), first);
+            ask(&mut fixture, "short", purpose);
+            fixture.read(&rows);
+            assert_eq!(profiles_of(&fixture), before);
+
+            profiles::store(&file, &fixture.state.take_unsaved().unwrap());
+            let saved = profiles::load(&file);
+            fixture.state = State::new(Generation(8), None, saved, None, fixture.now());
+            fixture.read(&rows);
+            assert_eq!(profiles_of(&fixture), before);
         }
     }
 }

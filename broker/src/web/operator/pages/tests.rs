@@ -318,12 +318,19 @@ fn pages_of_servers_and_users_list_sessions() {
     let page = ServerPage {
         frame: frame(),
         server: farm().remove(2),
+        rules: vec!["idle limit: 2 hours".to_owned()],
         problems: Vec::new(),
         sessions: vec![session("bob", "s3", "running")],
         events: events(),
     };
     let server = text("server.html", &page);
-    check(&server, &["bob s3 running, but the server is down 3 hours"]);
+    check(
+        &server,
+        &[
+            "bob s3 running, but the server is down 3 hours",
+            "idle limit: 2 hours",
+        ],
+    );
     assert!(!server.contains("Drain"), "{server}");
 
     let page = UserPage {
@@ -379,13 +386,18 @@ fn bar_shows_which_of_several_overloaded_servers_has_room() {
 fn drain_is_ended_where_there_is_one() {
     let page = |idx: usize| DrainPage {
         drained_at: 0,
+        closed_profiles: "Statistics".to_owned(),
         frame: frame(),
         server: farm().remove(idx),
     };
     let start = text("drain.html", &page(0));
     check(
         &start,
-        &["Drain s1?", "23 running and 4 suspended sessions continue"],
+        &[
+            "Drain s1?",
+            "23 running and 4 suspended sessions continue",
+            "Statistics",
+        ],
     );
     let end = text("undrain.html", &page(4));
     check(&end, &["End the drain of s5?"]);

@@ -27,6 +27,7 @@ fn shown(id: &str, server: &str, state: SessionState, last_used: u64) -> Session
             user: user("alice"),
             state,
             last_used,
+            limits: proto::policy::Limits::default(),
             profile: None,
             client: proto::Client::default(),
         },
