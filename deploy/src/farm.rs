@@ -165,7 +165,7 @@ pub(crate) fn has_xpra_6() -> Result<bool> {
 /// The system in which the tests run.
 const DEBIAN_12: &str = "debian-12";
 /// The recipes in `tests/farm/systems`, each with the lowest tier that needs it.
-const SYSTEMS: [(&str, Tier); 15] = [
+const SYSTEMS: [(&str, Tier); 17] = [
     (DEBIAN_12, Tier::Ci),
     ("debian-13", Tier::Ci),
     ("desktops-13", Tier::Ci),
@@ -179,7 +179,9 @@ const SYSTEMS: [(&str, Tier); 15] = [
     ("legacy-12", Tier::All),
     ("programs-13", Tier::All),
     ("ready-12", Tier::All),
+    ("slurm-13", Tier::All),
     ("enterprise-linux", Tier::Release),
+    ("gnome-testing", Tier::Preview),
     ("readme-testing", Tier::Preview),
 ];
 /// The name of the folder with xpra 6, see `tests/farm/xpra_6.rs`.
@@ -209,7 +211,13 @@ mod tests {
             ("systems/packages.txt", &["debian-12", "debian-13"]),
             (
                 "systems/desktops.txt",
-                &["desktops-13", "desktops-12", "gnome-13", "programs-13"],
+                &[
+                    "desktops-13",
+                    "desktops-12",
+                    "gnome-13",
+                    "programs-13",
+                    "slurm-13",
+                ],
             ),
         ] {
             let before = names.map(current);

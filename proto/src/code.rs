@@ -349,7 +349,7 @@ codes! {
     /// Two brokers have had different session profiles for ten minutes.
     ProfilesDiffer = "profiles-differ", Warning, stops_logins: false,
         Always("on the broker with the right ones, run: x2gobrokerctl push");
-    /// The program that a profile starts is not installed on a server.
+    /// The program that a profile starts is not installed on a server, or its desktop has no X11 session there.
     ProgramMissing = "program-missing", Error, stops_logins: true,
         Always("install them, or correct command or host of these profiles");
     /// A profile starts a desktop that does not run properly on x2goagent, such as GNOME.

@@ -73,6 +73,7 @@ mod renamed_server;
 mod replicas_restarted;
 mod repository;
 mod requests;
+mod research;
 mod rules;
 mod same_desktop;
 mod screen_locks;

@@ -75,6 +75,9 @@ pub fn application_command(command: &str) -> Option<String> {
 /// Returns whether x2goserver can't start the command of a session profile here. If the program may be in a
 /// folder that only logins know, the answer is no.
 pub(crate) fn is_missing(command: &str) -> bool {
+    if has_only_wayland(command) {
+        return true;
+    }
     if let Some(desktop) = DesktopEnvironment::named(command) {
         return installed_command(desktop, Path::exists).is_none();
     }
@@ -98,6 +101,22 @@ pub(crate) fn is_missing(command: &str) -> bool {
     // Words in capitals, such as RDP, have a meaning for clients.
     let is_program = program.contains(|c: char| c.is_ascii_lowercase());
     is_program && !program.contains('/') && !may_be_in_search_path(program)
+}
+
+/// Returns a missing command as a problem names it.
+pub(crate) fn describe_missing(command: &str) -> String {
+    if has_only_wayland(command) {
+        format!(
+            "an X11 session of {command} (this version runs only on Wayland, which X2Go can't show)"
+        )
+    } else {
+        command.to_owned()
+    }
+}
+
+fn has_only_wayland(command: &str) -> bool {
+    let desktop = DesktopEnvironment::started_by(command);
+    desktop.is_some_and(|it| it.has_only_wayland(|file| Path::new(file).exists()))
 }
 
 fn may_be_in_search_path(program: &str) -> bool {

@@ -127,7 +127,8 @@ impl Needs {
 
     fn of_programs(&self, is_missing: impl Fn(&str) -> bool) -> StepResult {
         let commands = self.commands.iter().map(String::as_str);
-        let missing: Vec<&str> = commands.filter(|command| is_missing(command)).collect();
+        let missing = commands.filter(|command| is_missing(command));
+        let missing = Vec::from_iter(missing.map(programs::describe_missing));
         let text = format!(
             "session profiles start programs here that are not installed: {}",
             missing.join(", ")
