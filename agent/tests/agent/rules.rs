@@ -195,7 +195,7 @@ async fn changed_file_takes_effect_and_a_wrong_one_changes_nothing() {
         let status = wait_for_status(&server, "keeps its previous settings").await;
         assert!(status.contains("14d for all profiles"), "{status}");
 
-        site.write("s1.toml", &changed.clone().set("capacity_mhz", 99));
+        site.write("s1.toml", &changed.clone().set("capacity_mhz", 999));
         server.agent.signal("HUP").unwrap();
         let status = wait_for_status(&server, "needs a restart").await;
         assert!(status.contains("capacity_mhz") && !status.contains("previous settings"));

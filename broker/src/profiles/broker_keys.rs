@@ -87,7 +87,7 @@ pub(super) fn warn_about_keys_without_effect(reader: &mut SectionReader<'_>) {
             }
             key => {
                 let meant = match key.strip_prefix("broker-").and_then(place_of) {
-                    None if let Some(limit) = limit => format!("; did you mean {limit}?"),
+                    _ if let Some(limit) = limit => format!("; did you mean {limit}?"),
                     Some(place) => format!("; without broker-, it belongs into {place}"),
                     None => did_you_mean(key, "broker-"),
                 };

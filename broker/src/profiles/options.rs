@@ -11,6 +11,7 @@ use super::name_lists::shortened;
 use super::qt::{PlainValues, is_sendable};
 use super::reference::{BROKER_KEYS, default_of};
 use super::section_reader::SectionReader;
+use super::timing::meant_limit;
 use super::written::qt_text;
 use crate::config_keys::place_of;
 use crate::ini::{Entry, Ini, flag};
@@ -195,7 +196,8 @@ fn warn_about_mistyped_key(reader: &mut SectionReader<'_>, entry: &Entry) {
     let key = entry.key.as_str();
     let of_broker = BROKER_KEYS.iter().map(|known| known.name);
     let known = client_keys().chain(of_broker.clone());
-    if known.clone().any(|known| known == key) {
+    // A limit gets its warning with the keys for the broker.
+    if known.clone().any(|known| known == key) || meant_limit(key).is_some() {
         return;
     }
     let line = |key: &str| format!("{key}={}", shortened(&entry.value));

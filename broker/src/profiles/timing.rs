@@ -107,7 +107,7 @@ mod tests {
             assert_eq!(found.join(" "), limits, "{keys}");
             let said = String::from_iter(problems.iter().map(ToString::to_string));
             assert!(
-                said.contains(warning) && said.is_empty() == warning.is_empty(),
+                said.contains(warning) && problems.len() == usize::from(!warning.is_empty()),
                 "{keys}: {said}"
             );
         }
