@@ -1,6 +1,6 @@
 //! Whether x2goserver can run: some of its packages do not depend on all Perl modules that it needs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -12,11 +12,23 @@ use runtime::distribution::{Distribution, X2GOSERVER_FOLDERS};
 use runtime::program::run;
 use tokio::runtime::Handle;
 
-/// Lets Perl look for the modules of each program of x2goserver. This takes a second or two of CPU time.
+/// Lets Perl look for the modules of each program of x2goserver.
+///
+/// Loading one program takes a tenth of a second. So a single Perl tries all modules, and only suspects are loaded.
 pub(super) fn missing_modules(runtime: &Handle) -> Vec<Problem> {
+    let sources = programs().into_iter().filter_map(|program| {
+        let source = is_perl(&program).ok()?.then(|| fs::read(&program))?.ok()?;
+        Some((used_modules(&String::from_utf8_lossy(&source)), program))
+    });
+    let sources = Vec::from_iter(sources);
+    let all = BTreeSet::from_iter(sources.iter().flat_map(|(modules, _)| modules));
+    let mut arguments = vec!["-e", r#"eval "require $_; 1" or print "$_\n" for @ARGV"#];
+    arguments.extend(all.iter().map(|module| module.as_str()));
+    let failed = runtime.block_on(run("perl", &arguments, Stdio::null(), TIMEOUT));
     let mut program_by_module = BTreeMap::new();
-    for program in programs() {
-        if is_perl(&program).unwrap_or(false)
+    for (modules, program) in sources.iter().cloned() {
+        let is_suspect = |failed: &String| failed.lines().any(|module| modules.contains(module));
+        if failed.as_ref().ok().is_none_or(is_suspect)
             && let Some(module) = runtime.block_on(missing_module(&program))
         {
             program_by_module.entry(module).or_insert(program);
@@ -55,6 +67,17 @@ fn is_perl(program: &Path) -> io::Result<bool> {
     Ok(first_line.starts_with("#!") && first_line.contains("perl"))
 }
 
+/// Returns the names after `use`, except those of pragmas. They contain nothing that Perl could run.
+fn used_modules(source: &str) -> BTreeSet<String> {
+    let names = source.lines().filter_map(|line| {
+        let rest = line.trim_start().strip_prefix("use ")?.trim_start();
+        rest.split(|c: char| !c.is_ascii_alphanumeric() && c != ':' && c != '_')
+            .next()
+    });
+    let modules = names.filter(|name| name.starts_with(|c: char| c.is_ascii_uppercase()));
+    modules.map(str::to_owned).collect()
+}
+
 /// Returns the first module that Perl does not find for a program, which it loads, but does not run.
 async fn missing_module(program: &Path) -> Option<String> {
     let checked = run("perl", &["-c", program.to_str()?], Stdio::null(), TIMEOUT).await;
@@ -74,7 +97,16 @@ const TIMEOUT: Duration = Duration::from_secs(100);
 mod tests {
     use std::path::Path;
 
-    use super::{Distribution, module_in, problem};
+    use super::{Distribution, module_in, problem, used_modules};
+
+    #[test]
+    fn modules_are_found_without_pragmas_and_arguments() {
+        let source = "use strict;\nuse Encode::Locale;\n\tuse X2Go::Log qw(loglevel);\n# use Old;\nuse A;exit";
+        assert_eq!(
+            Vec::from_iter(used_modules(source)),
+            ["A", "Encode::Locale", "X2Go::Log"]
+        );
+    }
 
     #[test]
     fn missing_module_is_named_with_its_package() {
