@@ -55,3 +55,14 @@ test("older local text does not replace a copy that has stayed in the desktop", 
   clipboard.paste("newer");
   assert.deepEqual(page.sent, ["newer"]);
 });
+
+test("text from the panel is pasted until the user copies something newer", () => {
+  const { page, clipboard } = open();
+  clipboard.put("from the panel");
+  assert(clipboard.paste("older"));
+  clipboard.leave();
+  assert(clipboard.paste("older"));
+  assert.deepEqual(page.sent, ["from the panel"]);
+  clipboard.paste("newer");
+  assert.equal(page.sent.at(-1), "newer");
+});

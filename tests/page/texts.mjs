@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { globSync, readFileSync } from "node:fs";
 import test from "node:test";
 
 const forms = Array.from({ length: 200 }, (_, count) => (count === 1 ? 0 : count % 10 === 2 && count % 100 !== 12 ? 1 : 2));
@@ -21,4 +22,14 @@ test("a text that the catalogue lacks is shown in English", () => {
 test("a server's text is translated", () => {
   const message = [{ id: "{name}: {text}", values: { name: ["{text}"], text: [{ id: "New.", values: {} }] } }];
   assert.equal(render(message), "New. ({text})");
+});
+
+test("each sentence in the scripts of the user page goes through the catalogue", () => {
+  const folder = `${import.meta.dirname}/../../broker/static`;
+  const files = globSync([`${folder}/*.js`, `${folder}/desktop/*.js`]);
+  const commentOrString = /\/\/.*|\/\*[^]*?\*\/|(?<call>\b(?:tr|plural)\(\s*(?:"[^"]*",\s*)?)?(?<quote>["'`])(?<text>(?:\\.|(?!\k<quote>).)*)\k<quote>/g;
+  const strings = files.flatMap((file) => [...readFileSync(file, "utf8").matchAll(commentOrString)].map(({ groups }) => groups));
+  const sentences = strings.filter((it) => /^[A-Z][a-z]*( \S+)+/.test(it?.text ?? ""));
+  assert(sentences.length > 50);
+  assert.deepEqual(sentences.filter(({ call }) => !call).map(({ text }) => text), []);
 });

@@ -31,6 +31,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use http::{HeaderMap, StatusCode, Uri, header};
+use tower_http::compression::CompressionLayer;
 
 use crate::config::FrontendConfig;
 use crate::frontend::https::failure;
@@ -66,6 +67,15 @@ pub fn router(page: UserPage) -> Router {
             put(provider_login::change).delete(provider_login::change),
         )
         .route_layer(only_if(|config| config.login_methods.has_sign_on()));
+    // The size of a compressed page can betray a secret in it. These have none.
+    let large = Router::new()
+        .route("/sessions/desktop", get(viewer::page))
+        .route("/sessions/desktop.js", get(scripts::whole_script))
+        .route("/sessions/scripts/{*file}", get(scripts::module))
+        .route("/sessions/desktop/{file}", get(scripts::module))
+        .route("/sessions/novnc/{*file}", get(scripts::module))
+        .route("/sessions/style.css", get(style))
+        .route_layer(CompressionLayer::new());
     Router::new()
         .merge(with_password)
         .merge(with_provider)
@@ -78,13 +88,9 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/language", get(choose_language))
         .route("/sessions/logo", get(logo::image))
         .route("/sessions/order", get(back).post(commands::command))
-        .route("/sessions/desktop", get(viewer::page))
-        .route("/sessions/desktop.js", get(scripts::whole_script))
-        .route("/sessions/scripts/{*file}", get(scripts::module))
-        .route("/sessions/desktop/{file}", get(scripts::module))
-        .route("/sessions/novnc/{*file}", get(scripts::module))
+        .merge(large)
+        .route("/sessions/cards.js", get(scripts::cards))
         .route("/sessions/socket", get(socket::upgrade))
-        .route("/sessions/style.css", get(style))
         .route_layer(middleware::from_fn(protect))
         .route_layer(middleware::from_fn_with_state(
             Arc::clone(&page),

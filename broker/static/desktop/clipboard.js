@@ -51,9 +51,14 @@ export class Clipboard {
   paste(pasted) {
     const text = pasted.replaceAll("\r\n", "\n");
     if (!text || text === this.#local) return true;
-    if (!this.#isDesktopNewer && !this.send(text)) return false;
+    if (!this.#isDesktopNewer && !this.#send(text)) return false;
     this.#local = text;
     return true;
+  }
+
+  /** Handles a text that the user has put under "Clipboard". @param {string} text */
+  put(text) {
+    if (this.#send(text)) this.#isDesktopNewer = true;
   }
 
   /** Like `paste`, but asks the browser for the text. */
@@ -61,13 +66,13 @@ export class Clipboard {
     try {
       return this.paste(await this.#page.readLocal());
     } catch {
-      this.#page.notify('The browser has kept your clipboard from this page. Put the text under "Clipboard".');
+      this.#page.notify(tr("The browser has kept your clipboard from this page. Put the text under “Clipboard”."));
       return false;
     }
   }
 
   /** Sends ClientCutText (RFC 6143, 7.5.6), which x2gobroker-screen reads as UTF-8. @param {string} text */
-  send(text) {
+  #send(text) {
     const bytes = new TextEncoder().encode(text);
     if (bytes.length > MAX_PASTE_BYTES) {
       this.#page.notify(tr("This text is too long to paste; the limit is 1 MB."));
@@ -121,7 +126,7 @@ export class Clipboard {
       this.#local = text;
       this.#isDesktopNewer = false;
     } catch {
-      this.#page.notify('The browser has kept the copied text from your clipboard. You find it under "Clipboard".');
+      this.#page.notify(tr("The browser has kept the copied text from your clipboard. You find it under “Clipboard”."));
     }
   }
 }

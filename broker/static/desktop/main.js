@@ -8,6 +8,7 @@ import { Clipboard } from "./clipboard.js";
 import { Connection } from "./connection.js";
 import { FilePanel } from "./files.js";
 import { APPLICATIONS, CONTROL, ECHO, FILE_DATA, FILE_ORDER, fromJson, LOCK, OPUS, PCM, toJson, VNC } from "./frames.js";
+import { Interruption } from "./interruption.js";
 import { Keyboard } from "./keyboard.js";
 import { clock, element, notify, offerLayouts, setting, store, stored } from "./page.js";
 import { Picture } from "./picture.js";
@@ -53,6 +54,7 @@ let isControlDown = false;
 /** @type {Prompts | null} */
 let prompts = null;
 
+const interruption = new Interruption(showWarning);
 const connection = new Connection(new URLSearchParams(location.search), {
   clock,
   openSocket(query) {
@@ -77,6 +79,7 @@ const connection = new Connection(new URLSearchParams(location.search), {
     prompts.show(prompt);
   },
   onFrame(channel, content) {
+    if (picture.isReady) interruption.heard();
     if (channel === VNC) picture.receive(content);
     if (channel === ECHO) picture.echoed(content);
     if (channel === CONTROL) {
@@ -108,6 +111,7 @@ const picture = new Picture({
     status.hidden = true;
     enableKeys(true);
     menu?.focus();
+    interruption.ended();
   },
   onFailure: () => connection.end(tr("The picture of the desktop can't be read."), "retry"),
   onCopy: (text) => isLocked || clipboard.copied(text),
@@ -122,7 +126,10 @@ const keyboard = new Keyboard({
   },
   fetchPaste: navigator.vendor.startsWith("Apple") ? () => clipboard.fetchPaste() : null,
   keysymOf: (codePoint) => keysyms.lookup(codePoint),
-  send: (keysym, isDown) => sendVnc(Uint8Array.of(KEY_EVENT, +isDown, 0, 0, keysym >> 24, keysym >> 16, keysym >> 8, keysym)),
+  send(keysym, isDown) {
+    if (isDown) interruption.pressed(keysym, picture.isReady);
+    sendVnc(Uint8Array.of(KEY_EVENT, +isDown, 0, 0, keysym >> 24, keysym >> 16, keysym >> 8, keysym));
+  },
   onLatch: () => showLatches(keyboard.latched),
   onLeave: focusToolbar,
 });
@@ -151,6 +158,8 @@ function showState(state) {
   menu?.reset();
   accept({ sound: false, upload: false, download: false });
   files.attach(state.is === "ended" ? "ended" : "connecting");
+  // The next session may be another one.
+  if (state.is === "ended") interruption.heard();
   if (state.is === "shown") {
     // A reload must not ask for an earlier session.
     if (new URLSearchParams(location.search).has("session")) history.replaceState(history.state, "", `?${connection.wanted}`);
@@ -272,7 +281,7 @@ element("keys", HTMLElement).addEventListener("paste", (event) => {
   else keyboard.cancelPaste();
 });
 addEventListener("blur", () => clipboard.leave());
-exchanged.onchange = () => clipboard.send(exchanged.value);
+exchanged.onchange = () => clipboard.put(exchanged.value);
 document.getElementById("exchange")?.addEventListener("click", () => {
   element("dialog", HTMLDialogElement).showModal();
   // A paste then replaces the text.

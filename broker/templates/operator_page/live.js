@@ -33,14 +33,22 @@ function nameOf(details) {
   return details.parentElement.textContent.replace(/\d+(?=[ .])/g, "");
 }
 
+// The address of a link and the text of its line, since many lines can have the same link.
+function nameOfLink(link) {
+  return `${link.getAttribute("href")} ${link.closest("tr, li")?.firstElementChild.textContent}`;
+}
+
 // Keeps the focus of the keyboard on the same link or summary.
 function replace(part, next) {
-  const focused = part.contains(document.activeElement) && document.activeElement.getAttribute("href");
-  const details = part.contains(document.activeElement) && document.activeElement.closest("details");
-  const name = details && nameOf(details);
+  const focused = part.contains(document.activeElement) ? document.activeElement : null;
+  const [kind, name] = focused?.matches("a") ? ["a", nameOfLink] : ["summary", (summary) => nameOf(summary.parentElement)];
+  const twins = (wanted) => [...part.querySelectorAll(kind)].filter((it) => name(it) === wanted);
+  const wanted = focused?.matches(kind) && name(focused);
+  // New lines are added at the top.
+  const nLater = twins(wanted).reverse().indexOf(focused);
   part.replaceChildren(...next.childNodes);
-  [...part.querySelectorAll("details")].find((it) => nameOf(it) === name)?.firstElementChild.focus();
-  if (focused) part.querySelector(`a[href="${CSS.escape(focused)}"]`)?.focus();
+  const found = twins(wanted);
+  (found.at(-1 - nLater) ?? found[0])?.focus({ preventScroll: true });
 }
 
 if (parts.length > 0) {

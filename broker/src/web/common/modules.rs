@@ -19,6 +19,7 @@ const MODULES: &[(&str, &str)] = modules![
     "desktop/connection.js",
     "desktop/files.js",
     "desktop/frames.js",
+    "desktop/interruption.js",
     "desktop/jobs.js",
     "desktop/keyboard.js",
     "desktop/main.js",

@@ -131,6 +131,7 @@ impl Shown {
         let mut input = vec![0; MIN_INPUT_BYTES];
         let mut heard = Instant::now();
         let mut last_warning = None;
+        let mut last_message = self.newest_message(&feed.view(), desktop);
         loop {
             let (socket, heartbeat) = browser.stream();
             tokio::select! {
@@ -162,9 +163,25 @@ impl Shown {
                         let text = &browser.language().render(&text);
                         browser.send(ServerMessage::Warning { text }).await?;
                     }
+                    // The page's own panels can cover the desktop's notification.
+                    if let Some(message) = self.newest_message(&feed.view(), desktop)
+                        && last_message.as_ref().is_none_or(|last| last.id != message.id && last.time <= message.time)
+                    {
+                        let text = &browser.language().render(&text_of(&message, desktop));
+                        browser.send(ServerMessage::Warning { text }).await?;
+                        last_message = Some(message);
+                    }
                 }
             }
         }
+    }
+
+    fn newest_message(&self, view: &FarmView, desktop: &Desktop) -> Option<Notice> {
+        let notices = view.node(&desktop.node)?.notices.values();
+        notices
+            .filter(|notice| notice.session == self.session && notice.kind == Kind::Message)
+            .max_by_key(|notice| notice.time)
+            .cloned()
     }
 
     /// A page that `was_warned` also learns of a cancellation.

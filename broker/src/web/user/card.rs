@@ -7,6 +7,8 @@ use crate::profiles::SessionProfile;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Card {
     pub(super) name: Text,
+    /// The folders in which X2Go Client shows it, as a heading.
+    pub(super) folder: String,
     pub(super) description: String,
     pub(super) icon: Icon,
 }
@@ -27,8 +29,10 @@ impl Card {
             &profile.command
         };
         let image = proto::icon_url(profile.icon()).ok();
+        let (folder, _name) = profile.name.rsplit_once('/').unwrap_or_default();
         Self {
             name: name_of(profile).into(),
+            folder: folder.trim_matches('/').replace('/', " / "),
             description: profile.description().to_owned(),
             icon: image.map_or_else(|| Icon::of(profile.kind(), command), Icon::Image),
         }
@@ -46,6 +50,7 @@ impl Card {
         };
         Self {
             name,
+            folder: String::new(),
             description: String::new(),
             icon: Icon::of(session.kind().unwrap_or(SessionKind::Rootless), program),
         }

@@ -118,7 +118,7 @@ impl<'a> Offers<'a> {
         }
     }
 
-    /// Returns the profiles that would start a new session, by their folders.
+    /// Returns the profiles that would start a new session, by their folders. `cards.js` sorts them.
     pub(super) fn to_start(&self, sessions: &[OwnSession]) -> BTreeMap<String, Vec<Start>> {
         let is_new = |profile: &&&SessionProfile| {
             let mut live = sessions.iter().filter(|own| !own.server_down);
@@ -129,20 +129,11 @@ impl<'a> Offers<'a> {
         };
         let mut folders: BTreeMap<String, Vec<Start>> = BTreeMap::new();
         for profile in self.profiles.iter().flatten().filter(is_new) {
-            let (folder, _name) = profile.name.rsplit_once('/').unwrap_or_default();
-            let heading = folder.trim_matches('/').replace('/', " / ");
-            folders.entry(heading).or_default().push(Start {
+            let card = Card::of_profile(profile);
+            folders.entry(card.folder.clone()).or_default().push(Start {
                 id: profile.id.to_string(),
-                card: Card::of_profile(profile),
+                card,
                 needs_client: self.needs_client(profile),
-            });
-        }
-        for starts in folders.values_mut() {
-            starts.sort_by_cached_key(|start| {
-                (
-                    start.needs_client,
-                    start.card.name.to_string().to_lowercase(),
-                )
             });
         }
         folders

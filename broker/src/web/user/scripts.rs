@@ -23,6 +23,10 @@ pub(super) async fn whole_script() -> Response {
     script(&SCRIPT)
 }
 
+pub(super) async fn cards() -> Response {
+    script(include_str!("../../../static/cards.js"))
+}
+
 pub(super) async fn module(State(page): PageState, request: Request) -> Response {
     let uri = request.uri().clone();
     let path = uri.path().strip_prefix("/sessions/").unwrap_or_default();
