@@ -27,7 +27,7 @@ test("a server's text is translated", () => {
 test("each sentence in the scripts of the user page goes through the catalogue", () => {
   const folder = `${import.meta.dirname}/../../broker/static`;
   const files = globSync([`${folder}/*.js`, `${folder}/desktop/*.js`]);
-  const commentOrString = /\/\/.*|\/\*[^]*?\*\/|(?<call>\b(?:tr|plural)\(\s*(?:"[^"]*",\s*)?)?(?<quote>["'`])(?<text>(?:\\.|(?!\k<quote>).)*)\k<quote>/g;
+  const commentOrString = /\/\/.*|\/\*[\s\S]*?\*\/|(?<call>\b(?:tr|plural)\(\s*(?:"[^"]*",\s*)?)?(?<quote>["'`])(?<text>(?:\\.|(?!\k<quote>).)*)\k<quote>/g;
   const strings = files.flatMap((file) => [...readFileSync(file, "utf8").matchAll(commentOrString)].map(({ groups }) => groups));
   const sentences = strings.filter((it) => /^[A-Z][a-z]*( \S+)+/.test(it?.text ?? ""));
   assert(sentences.length > 50);
