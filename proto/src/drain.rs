@@ -61,6 +61,8 @@ pub enum DeadlineError {
     EndsEarly,
     #[error("the drain would last more than {} days", MAX_AHEAD.as_secs() / DAY)]
     EndsLate,
+    #[error("the drain would end at its deadline already; give only the end")]
+    EndsTwice,
 }
 
 /// Why a drain request is invalid.
@@ -131,6 +133,9 @@ impl Drain {
         let Some(until) = self.until.map(Duration::from_secs) else {
             return Ok(());
         };
+        if deadline.is_some() && self.eviction().is_none() {
+            return Err(DeadlineError::EndsTwice);
+        }
         if until <= deadline.map_or(beginning, |it| Duration::from_secs(it.at)) {
             return Err(DeadlineError::EndsEarly);
         }

@@ -222,6 +222,28 @@ impl WireError {
     }
 }
 
+impl PlannedDrain {
+    /// Returns None if it is malformed.
+    pub fn from_wire(wire: v1::PlannedDrain) -> Option<Self> {
+        match wire.drain?.into() {
+            Readiness::Draining(drain) => Some(Self {
+                from: wire.from,
+                drain,
+            }),
+            _ => None,
+        }
+    }
+}
+
+impl From<&PlannedDrain> for v1::PlannedDrain {
+    fn from(plan: &PlannedDrain) -> Self {
+        Self {
+            from: plan.from,
+            drain: Some(Readiness::Draining(plan.drain.clone()).into()),
+        }
+    }
+}
+
 impl From<Readiness> for v1::Readiness {
     fn from(readiness: Readiness) -> Self {
         use v1::readiness::State;

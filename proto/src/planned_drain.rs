@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{AtDeadline, Deadline, DeadlineError, Drain, Readiness, v1};
+use crate::{AtDeadline, Deadline, DeadlineError, Drain, v1};
 
 /// A server has at most one, beside its present drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,26 +52,6 @@ impl PlannedDrain {
         // The deadline may be the beginning.
         self.drain
             .check(from.saturating_sub(Duration::from_secs(1)).max(now))
-    }
-
-    /// Returns None if it is malformed.
-    pub fn from_wire(wire: v1::PlannedDrain) -> Option<Self> {
-        match wire.drain?.into() {
-            Readiness::Draining(drain) => Some(Self {
-                from: wire.from,
-                drain,
-            }),
-            _ => None,
-        }
-    }
-}
-
-impl From<&PlannedDrain> for v1::PlannedDrain {
-    fn from(plan: &PlannedDrain) -> Self {
-        Self {
-            from: plan.from,
-            drain: Some(Readiness::Draining(plan.drain.clone()).into()),
-        }
     }
 }
 

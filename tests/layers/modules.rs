@@ -277,6 +277,8 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "code",
             "problem",
             "drain",
+            "planned_drain",
+            "policy",
             "demand",
             "node",
             "advert",

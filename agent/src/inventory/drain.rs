@@ -1,7 +1,7 @@
 //! Stores the drain of this server in a file, to keep it across restarts. A drain is an operator's order to
 //! accept no new sessions.
 //!
-//! The file exists until an operator ends the drain. If the drain ends at a deadline, the file has no
+//! The file exists until an operator ends the drain, or until its end. If the drain ends at a deadline, the file has no
 //! effect from then on. The first line is the reason. The optional second line is the deadline with its
 //! action: `deadline 1795888800 suspend`. Agents without support for deadlines read both lines as the
 //! reason. The optional last line is the message for users: `message TEXT`.

@@ -53,6 +53,11 @@ struct DrainFile {
 /// and the caller who waits for it.
 pub(super) type PollRequest = (Option<Username>, oneshot::Sender<()>);
 
+/// The file of such a drain must go. After a downgrade, an agent would know only its deadline, and end all sessions.
+fn is_over(drain: &Drain, now: Now) -> bool {
+    drain.until.is_some() && drain.has_ended(now.since_epoch)
+}
+
 impl Inventory {
     /// `max_sessions` includes suspended sessions. Reads the drain from the state directory. Blocks
     /// briefly.
@@ -87,13 +92,14 @@ impl Inventory {
     /// Publishes changes that come with time, such as the end of a reservation, until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         while stop.run_until_cancelled(sleep(TICK)).await.is_some() {
-            self.change(|_, _| {});
+            let has_ended =
+                self.change(|state, now| state.drain.as_ref().is_some_and(|it| is_over(it, now)));
             // If it is locked, the drain is being saved.
             if self
                 .0
                 .drain_file
                 .try_lock()
-                .is_ok_and(|file| file.is_outdated)
+                .is_ok_and(|file| file.is_outdated || has_ended)
             {
                 let inventory = self.clone();
                 let _saved_or_not =
@@ -107,12 +113,13 @@ impl Inventory {
         drop(self.lock());
     }
 
-    /// Tries again to save the current drain. Blocks.
+    /// Saves the current drain, or removes one that is over. Blocks.
     fn save_drain(&self) {
         let mut file = locked(&self.0.drain_file);
+        self.change(|state, now| drop(state.drain.take_if(|drain| is_over(drain, now))));
         let drain = self.lock().0.drain.clone();
-        if drain::store(&file.path, drain.as_ref()).is_ok() {
-            file.is_outdated = false;
+        let has_failed = drain::store(&file.path, drain.as_ref()).is_err();
+        if std::mem::replace(&mut file.is_outdated, has_failed) && !has_failed {
             tracing::info!("the drain is saved now");
         }
     }

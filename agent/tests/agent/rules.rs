@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use pki::Role;
 use proto::policy::{Limits, Policy, SignedPolicy, StaffGroups};
-use proto::{Drain, DrainCall, DrainOrder, PlannedDrain, Readiness, SessionProfileId, v1};
+use proto::{
+    AtDeadline, Deadline, Drain, DrainCall, DrainOrder, PlannedDrain, Readiness, SessionProfileId,
+    v1,
+};
 use runtime::{Clock, milliseconds};
 use tests::config::AgentConfig;
 use tests::site::{LoopbackSite, Server};
-use tests::wait::{TIMEOUT, now};
+use tests::wait::{Progress, TIMEOUT, now, wait_until};
 
 use crate::proofs::{proof, start_strict};
 use crate::{admit, start, start_with, stop};
@@ -242,4 +245,17 @@ async fn planned_drain_outlasts_other_drains_and_restarts_and_ends_by_itself() {
     order(&server, plan(Duration::ZERO, Duration::from_secs(5))).await;
     let is_over = |it: &proto::NodeState| it.readiness.is_ready() && it.planned.is_none();
     server.wait_for(is_over).await;
+
+    // The released version would read only the deadline.
+    let at = Clock::system().since_epoch().as_secs() + 5;
+    let action = AtDeadline::Terminate;
+    let drain = Drain {
+        deadline: Some(Deadline { at, action }),
+        until: Some(at + 1),
+        ..Drain::default()
+    };
+    order(&server, DrainOrder::Start(drain)).await;
+    let file = server.site.path("s1-state/drain");
+    assert!(file.exists());
+    wait_until(|| Progress::when(!file.exists(), String::new));
 }

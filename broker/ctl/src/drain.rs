@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use broker::cli::terminal::{note, print};
 use broker::farm::names::first_names;
+use broker::operator_service::text::ignored_end;
 use clap::{Args, ValueEnum};
 use pki::IdentityWatch;
 use proto::limits::MAX_REASON_CHARS;
@@ -174,12 +175,7 @@ async fn give_order(agent: &mut Agent, wanted: DrainOrder) -> Result<NodeState> 
 fn describe(server: &str, order: &DrainOrder, state: &NodeState) -> Answer {
     let now = Clock::system().since_epoch();
     let mut text = report::state(state, now);
-    let lacks_end =
-        |now: &Drain, wanted: &Drain| state.planned.is_none() && now.until != wanted.until;
     let error = match (order, &state.readiness) {
-        (DrainOrder::Start(wanted), Readiness::Draining(now)) if lacks_end(now, wanted) => Some(
-            "its agent is too old for --until with a deadline, so it stays drained until undrain",
-        ),
         (DrainOrder::Start(_), Readiness::NotReady { .. } | Readiness::Leaving) => {
             // The agent has a more urgent problem, and reports only that.
             text += "; the drain is saved and applies afterwards";
@@ -193,7 +189,7 @@ fn describe(server: &str, order: &DrainOrder, state: &NodeState) -> Answer {
         {
             Some("its planned drain still holds; to end that, add --planned")
         }
-        _ => None,
+        _ => ignored_end(order, state),
     };
     Answer {
         text: format!("{server} is {text}\n"),
@@ -451,6 +447,10 @@ mod tests {
             (
                 "--deadline 2026-11-28T16:59:59Z --then accept",
                 "not in the future",
+            ),
+            (
+                "--deadline 1h --then accept --until 4h",
+                "give only the end",
             ),
             ("--from 10d --until 4h", "each duration counts from now"),
             ("--deadline 31d --then accept", "more than 30 days ahead"),

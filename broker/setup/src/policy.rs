@@ -1,5 +1,6 @@
 //! Signs the limits of the profiles and the groups of the operator page, which the daemon then carries to the servers.
 
+use std::ffi::CString;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use broker::cli::sources::without_warnings;
 use broker::config::Config;
 use broker::config::load::{Origin, session_profiles};
 use broker::policy::{POLICY_FILE, limits_of, read};
-use nix::unistd::User;
+use nix::unistd::{User, getgrouplist};
 use pki::{Role, load_identity_as_root, member_directory};
 use proto::policy::{MAX_POLICY_BYTES, POLICY_RENEWAL, Policy, StaffGroups, common_groups};
 use proto::{StaffRole, Stored as _};
@@ -98,9 +99,14 @@ fn wanted(host: &Host, last: Option<&Policy>) -> Result<Option<Policy>> {
         policy.to_bytes().len() <= MAX_POLICY_BYTES,
         "the IDs of the profiles with limits take more than {MAX_POLICY_BYTES} bytes; set the limits on the servers"
     );
-    let daemon = User::from_name(&main.process.user)?;
-    if let Some(path) =
-        daemon.and_then(|daemon| files.iter().find_map(|file| writable_by(&daemon, file)))
+    // The files themselves name the first account, so that alone proves nothing.
+    let mut accounts = Vec::new();
+    for name in [&*main.process.user, "x2gobroker", "nobody"] {
+        accounts.extend(User::from_name(name)?);
+    }
+    if let Some(path) = accounts
+        .iter()
+        .find_map(|it| files.iter().find_map(|file| writable_by(it, file)))
     {
         let has_groups = common_groups([&policy].into_iter()) != common_groups([].into_iter());
         if limits.is_empty() && !has_groups && last.is_none() {
@@ -117,9 +123,11 @@ fn wanted(host: &Host, last: Option<&Policy>) -> Result<Option<Policy>> {
 /// Returns the file, or a folder above it, if this account may write there.
 fn writable_by(account: &User, file: &Path) -> Option<PathBuf> {
     const STICKY: u32 = 0o1000;
+    let name = CString::new(&*account.name).unwrap_or_default();
+    let groups = getgrouplist(&name, account.gid).unwrap_or_else(|_| vec![account.gid]);
     let is_writable = |path: &&Path| {
         path.metadata().is_ok_and(|it| {
-            let for_group = if it.gid() == account.gid.as_raw() {
+            let for_group = if groups.contains(&it.gid().into()) {
                 0o020
             } else {
                 0

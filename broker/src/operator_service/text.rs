@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pki::CaOutage;
 use proto::operator::{PlannedDrain, ProfileCapacity, Replica, Server, Session};
 use proto::policy::Limits;
-use proto::{Code, Problem, Subject};
+use proto::{Code, DrainOrder, NodeState, Problem, Readiness, Subject};
 use times::local_time;
 
 use crate::farm::names::first_names;
@@ -43,6 +43,15 @@ pub fn plan(plan: &PlannedDrain) -> String {
         );
     }
     text
+}
+
+/// Says so if an agent of version 0.6.0 has taken a drain without its end.
+pub fn ignored_end(order: &DrainOrder, state: &NodeState) -> Option<&'static str> {
+    let (DrainOrder::Start(wanted), Readiness::Draining(taken)) = (order, &state.readiness) else {
+        return None;
+    };
+    (state.planned.is_none() && taken.until != wanted.until)
+        .then_some("its agent is too old for an end after a deadline, so it stays drained until an operator ends that")
 }
 
 /// Returns the limits that apply to a session, if it has any.

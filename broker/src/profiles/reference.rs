@@ -115,6 +115,8 @@ mod tests {
     fn two_values(kind: &str) -> [&str; 2] {
         match kind {
             "number" => ["1", "2"],
+            "duration or off" => ["1h", "off"],
+            _ if kind.starts_with("list of DAY") => ["Mon 08:00-09:00", "Tue 08:00-09:00"],
             "file name" => ["/a/%u", "/b/%u"],
             _ if kind.starts_with("list of addresses") => ["192.0.2.1", "192.0.2.2"],
             _ if kind.starts_with("list of desktop") => ["desktop", "application"],

@@ -548,15 +548,13 @@ fn icon_that_the_page_cannot_show_gets_a_note() {
 
 #[test]
 fn key_of_the_agent_in_a_profile_is_named() {
-    for key in [
-        "idle_session_limit",
-        "suspended-session-limit",
-        "broker-idle-session-limit",
+    for (key, advice) in [
+        ("max_sessions", "x2gobroker-agentd.toml"),
+        ("idle_session_limit", "broker-idle-limit?"),
+        ("suspended-session-limit", "broker-suspended-limit?"),
+        ("broker-idle-session-limit", "broker-idle-limit?"),
     ] {
         let (_, problems) = parse(&format!("[a]\nhost=s1\n{key}=2h\n"));
-        assert!(
-            problems.concat().contains("x2gobroker-agentd.toml"),
-            "{key}: {problems:?}"
-        );
+        assert!(problems.concat().contains(advice), "{key}: {problems:?}");
     }
 }

@@ -187,7 +187,8 @@ fn units_start_programs_of_their_package() {
         let start = text
             .lines()
             .find_map(|line| line.strip_prefix("ExecStart="));
-        let program = start.unwrap().split(' ').next().unwrap();
+        // A minus only makes systemd ignore the exit status.
+        let program = start.unwrap().trim_prefix('-').split(' ').next().unwrap();
         let found = rows.iter().find(|row| row.path() == program);
         let package = found.map(|row| &row.package);
         assert_eq!(package, Some(&unit.package), "{}", unit.source);

@@ -57,7 +57,7 @@ const NEW_SERVER: &[Step] = &[
     (Server, "join TOKEN", "sed -i \"s|TOKEN|$(cat join-token)|\" example; example"),
     (Server, "join - <", PLAIN),
     (Server, "--set-up-sshd", "sed -i /^keys/d $AGENT; printf 'keys = \"command\"\\nlabels = { rack = \"b\" }\\n' >>$AGENT; example"),
-    (Server, "restart x2gobroker-agentd", PLAIN),
+    (Server, "x2gobroker-agentd --check\n", PLAIN),
     (Server, "--config s2.toml", "cp $AGENT s2.toml; example"),
     (Server, "AuthorizedKeysCommandUser", "tail -n 2 example | grep -cFf - /etc/ssh/sshd_config.d/01-x2gobroker.conf | grep -x 2"),
     (Server, "--also", "printf '#!/bin/sh\\necho ssh-ed25519 OF-SSSD\\n' | install /dev/stdin /usr/bin/sss_ssh_authorizedkeys; example | grep OF-SSSD"),
@@ -82,6 +82,7 @@ const FARM: &[Step] = &[
 #[rustfmt::skip]
 const IN_USE: &[Step] = &[
     (Broker, "check-login alice", PLAIN),
+    (Broker, "--all --planned", "sed -i s/2027-01-19/$(date -d '+9 days' +%F)/ example; example"),
     (Broker, "message \"Maintenance", PLAIN),
     (Server, "suspendsession", "with_session $(x2golistsessions_root | cut -d'|' -f2)"),
     (Broker, "--idle 7d", PLAIN),

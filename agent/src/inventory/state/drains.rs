@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::{Drain, PlannedDrain};
+use proto::{AtDeadline, Deadline, Drain, PlannedDrain};
 
 use super::{Now, State};
 
@@ -33,13 +33,27 @@ impl State {
         let planned = self.plan(now).map(|plan| &plan.drain);
         let all = self.drain.iter().chain(planned);
         let ahead = all.filter(|drain| drain.due(now.since_epoch).is_none());
-        let first = ahead.min_by_key(|drain| {
+        let first = ahead.clone().min_by_key(|drain| {
             let at = drain.eviction().map_or(u64::MAX, |deadline| deadline.at);
             (at, drain.message.is_empty())
         });
+        let first = first.cloned().map(|mut first| {
+            // Users can't resume a session between its suspension and its end, so that is their last chance to save.
+            let is_fatal = |later: Deadline| {
+                later.action == AtDeadline::Terminate
+                    && first.end().is_none_or(|end| end >= later.at)
+            };
+            if ahead.filter_map(Drain::eviction).any(is_fatal)
+                && let Some(Deadline { at, .. }) = first.eviction()
+            {
+                let action = AtDeadline::Terminate;
+                first.deadline = Some(Deadline { at, action });
+            }
+            first
+        });
         match &self.shutdown {
-            Some(shutdown) => Some(shutdown.combined_with(first.cloned())),
-            None => first.cloned(),
+            Some(shutdown) => Some(shutdown.combined_with(first)),
+            None => first,
         }
     }
 }

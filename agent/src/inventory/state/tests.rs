@@ -327,6 +327,34 @@ fn sessions_can_be_resumed_until_the_deadline_of_a_drain() {
 }
 
 #[test]
+fn suspension_before_a_planned_end_is_announced_as_the_end() {
+    let drain = |ahead: u64, action| Drain {
+        deadline: Some(Deadline {
+            at: NOW.as_secs() + ahead,
+            action,
+        }),
+        ..Drain::default()
+    };
+    for (until, expected) in [
+        (None, AtDeadline::Terminate),
+        (Some(NOW.as_secs() + 50), AtDeadline::Suspend),
+    ] {
+        let present = Drain {
+            until,
+            ..drain(10, AtDeadline::Suspend)
+        };
+        let mut fixture = Fixture::new(None, Some(present));
+        let plan = proto::PlannedDrain {
+            from: NOW.as_secs() + 99,
+            drain: drain(99, AtDeadline::Terminate),
+        };
+        fixture.state.plan = Some(plan.into());
+        let announced = fixture.snapshot().maintenance.unwrap();
+        assert_eq!(announced.deadline, drain(10, expected).deadline);
+    }
+}
+
+#[test]
 fn sessions_of_profiles_are_counted() {
     let mut fixture = Fixture::ready();
     let profile = SessionProfileId::parse("cad").unwrap();

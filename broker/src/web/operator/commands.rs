@@ -20,7 +20,7 @@ use super::state::{Page, PageState, no_session};
 use crate::farm::agents::AskError;
 use crate::farm::view::feed::FarmEvent;
 use crate::frontend::form::field;
-use crate::operator_service::text::{OLD_AGENT, details, plan};
+use crate::operator_service::text::{OLD_AGENT, details, ignored_end, plan};
 use crate::web::common::render;
 
 /// What the path of a form asks of a server.
@@ -126,6 +126,11 @@ fn requested(form: &[u8], now: Duration) -> anyhow::Result<DrainOrder> {
     let action = field(form, "then").parse::<AtDeadline>()?;
     let at = match field(form, "hours").as_str() {
         "" if action == AtDeadline::Accept => None,
+        _ if action == AtDeadline::Accept => {
+            anyhow::bail!(
+                "a deadline needs an action for the sessions; to end the drain, fill in Until"
+            )
+        }
         "" => Some(from.context("choose a deadline for the sessions that are left")?),
         hours => Some(from.unwrap_or(now.as_secs()) + u64::from(hours.parse::<u16>()?) * 3600),
     };
@@ -205,16 +210,25 @@ impl Page {
             return Outcome::Refused(StatusCode::NOT_FOUND, format!("{node} is down."));
         };
         let starts = matches!(order, DrainOrder::Start(_) | DrainOrder::Plan(_));
-        match link.change_drain(order, operator.proof.as_ref()).await {
+        match link
+            .change_drain(order.clone(), operator.proof.as_ref())
+            .await
+        {
             Ok(state) => {
                 info!(user = %operator.user, %node, drain = starts, "an operator changed a drain");
+                let shortfall = ignored_end(&order, &state);
                 // The next page shows it.
                 self.sources.farm.feed.report(FarmEvent::Answered {
                     node: link.node().clone(),
                     state,
                     admitted: None,
                 });
-                Outcome::Changed
+                shortfall.map_or(Outcome::Changed, |why| {
+                    Outcome::Refused(
+                        StatusCode::BAD_GATEWAY,
+                        format!("{node} is drained, but {why}."),
+                    )
+                })
             }
             Err(error) => Outcome::of_error(&error, &format!("{node} was not changed")),
         }
@@ -313,8 +327,9 @@ mod tests {
             ),
             ("reason=&hours=&then=terminate", None),
             ("reason=&hours=2&then=reboot", None),
-            ("reason=&hours=9999&then=accept", None),
-            ("reason=&hours=0&then=accept", None),
+            ("reason=&hours=9999&then=suspend", None),
+            ("reason=&hours=0&then=suspend", None),
+            ("reason=&hours=1&then=accept", None),
         ];
         for (form, expected) in rows {
             let found = requested(form.as_bytes(), now).ok();
