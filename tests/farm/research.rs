@@ -52,12 +52,14 @@ fn cancel_and_refuse(host: &Host<'_>, user: &User<'_>) {
     open(user);
     wait_until_told(host, "Slurm's reason: PartitionDown");
     wait_until_told(host, "is billed from its start");
-    user.does(
-        "desktop(), press('space', 'Return'), reload(), see_window('MATLAB waits'), desktop()",
-    );
-    wait_for_jobs(host, "PENDING 8 4:00:00");
+    // Keys that were meant for another window cancel nothing.
+    user.does("press('space', 'Return')");
     user.picture("slurm-waiting");
-    user.does("press('Tab', 'space'), see('has ended')");
+    host.shell("scontrol hold $(squeue --noheader --format=%i)");
+    wait_until_told(host, "Slurm's reason: JobHeldAdmin");
+    let listed = "runuser -l alice -c 'DISPLAY=:$(x2golistsessions | cut -d \\| -f 3) xdotool search --onlyvisible --pid $(pgrep -x yad)'";
+    wait_for(host, listed, |windows| !windows.is_empty());
+    user.does("see_window('MATLAB waits'), press('Tab', 'space'), see('has ended')");
     wait_for_jobs(host, "");
 
     host.shell("scontrol update PartitionName=all State=INACTIVE");

@@ -549,7 +549,7 @@ fn icon_that_the_page_cannot_show_gets_a_note() {
 #[test]
 fn key_of_the_agent_in_a_profile_is_named() {
     for (key, advice) in [
-        ("max_sessions", "x2gobroker-agentd.toml"),
+        ("xpra_starters", "x2gobroker-agentd.toml"),
         ("idle_session_limit", "broker-idle-limit?"),
         ("suspended-session-limit", "broker-suspended-limit?"),
         ("broker-idle-session-limit", "broker-idle-limit?"),
